@@ -259,9 +259,10 @@ backups: $(READY) ## Lose all disks under load, restore 100 revisions, and back 
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.backups $(if $(SEED),--seed $(SEED))
 
-webapp: $(READY) ## Scale, restart, kill and wipe the embedding example under gunicorn and uvicorn (ARGS=--help)
+webapp: $(READY) ## Deploy, scale, kill and wipe the embedding example under gunicorn and uvicorn (ARGS=--help)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.embed.deployment $(if $(SEED),--seed $(SEED)) $(ARGS)
+	@$(if $(ARGS),,$(WITH_COMPILED) $(BIN)/python -m tests.e2e.embed.unattended)
 
 upgrade: $(READY) ## Test a rolling upgrade from each release, and the rollback
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import billing
-from settings import NODE
+from settings import CART_TTL_S, NODE
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
@@ -43,13 +43,27 @@ async def order(request: Request) -> Response:
     return PlainTextResponse("ordered\n", 201)
 
 
+async def cart(request: Request) -> Response:
+    """Store or return a cart, which expires when nobody changes it."""
+    client, key = request.state.node.client, f"carts/{request.path_params['name']}"
+    if request.method == "PUT":
+        await client.put(key, await request.body(), ttl=CART_TTL_S)
+        return Response()
+    stored = await client.get(key)
+    return Response(status_code=404) if stored is None else PlainTextResponse(stored.value)
+
+
 async def outage(_request: Request, error: Exception) -> Response:
     """Report that the store did not respond. The request may have taken effect."""
     return PlainTextResponse(f"{error}\n", 503)
 
 
 app = Starlette(
-    routes=[Route("/", status), Route("/orders", order, methods=["POST"])],
+    routes=[
+        Route("/", status),
+        Route("/orders", order, methods=["POST"]),
+        Route("/carts/{name}", cart, methods=["GET", "PUT"]),
+    ],
     exception_handlers=dict.fromkeys(billing.OUTAGES, outage),
     lifespan=lifespan,
 )

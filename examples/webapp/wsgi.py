@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import billing
-from flask import Flask, request
-from settings import NODE
+from flask import Flask, Response, request
+from settings import CART_TTL_S, NODE
 
 from kvstore.embed import Node
 
@@ -44,6 +44,16 @@ def order() -> tuple[str, int]:
     item = request.get_data(as_text=True)
     node.client.put(f"orders/{uuid.uuid4()}", json.dumps(item))
     return "ordered\n", 201
+
+
+@app.route("/carts/<name>", methods=["GET", "PUT"])
+def cart(name: str) -> Response:
+    """Store or return a cart, which expires when nobody changes it."""
+    if request.method == "PUT":
+        node.client.put(f"carts/{name}", request.get_data(), ttl=CART_TTL_S)
+        return Response()
+    stored = node.client.get(f"carts/{name}")
+    return Response(status=404) if stored is None else Response(stored.value, mimetype="text/plain")
 
 
 def outage(error: Exception) -> tuple[str, int]:

@@ -10,18 +10,20 @@ In the application's processes:
 - `node` has the public classes, and `errors` their exceptions.
 - `options` validates the arguments, and turns them into the flags of `kvstored`.
 - `secret` generates and checks secrets; `certificates` derives the certificates from them.
-- `spawning` starts the supervisor.
+- `spawning` starts the supervisor, with the Python and the path that `installation` finds.
 - `attachment` is one process's use of the member: it starts, queries and releases the supervisor.
+- `conversion` makes a closed directory a cluster of one.
 
 In a process of its own, one per directory:
 
-- `supervisor` runs the member for as long as any process uses it.
+- `supervisor` runs the member for as long as any process of its release uses it.
 - `status` reads the member's state from its log.
 
-`runtime_directory` has the files and sockets through which they find each other.
+`runtime_directory` and `locks` have the files and sockets through which they find each other.
 """
 
 from kvstore.base.errors import KvstoreError
+from kvstore.embed.conversion import make_cluster_of_one
 from kvstore.embed.errors import (
     AddressInUse,
     DiskFull,
@@ -37,7 +39,7 @@ from kvstore.embed.errors import (
 )
 from kvstore.embed.node import AsyncNode, Node
 from kvstore.embed.options import Certificates
-from kvstore.embed.secret import client_tls, generate_secret
+from kvstore.embed.secret import client_tls, export_client_tls, generate_secret
 
 __all__ = [
     "AddressInUse",
@@ -56,5 +58,7 @@ __all__ = [
     "UntrustedPeers",
     "WrongDirectory",
     "client_tls",
+    "export_client_tls",
     "generate_secret",
+    "make_cluster_of_one",
 ]

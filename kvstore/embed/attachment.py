@@ -1,26 +1,31 @@
-"""One process's use of a member: holds the shared lock, and keeps in touch with the supervisor."""
+"""One process's use of a member: holds the shared locks, and keeps in touch with the supervisor."""
 
 import atexit
+import hashlib
 import json
 import logging
 import os
 import socket
+import sys
 import threading
 import time
+import weakref
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, cast
 
 from kvstore.base.full_disk import is_full
-from kvstore.base.system_calls import try_lock, unlock
 from kvstore.embed import errors
 from kvstore.embed import runtime_directory as files
+from kvstore.embed.installation import Installation
+from kvstore.embed.locks import SharedLock, is_held
 from kvstore.embed.options import Options
+from kvstore.embed.runtime_directory import RuntimeDirectory
 from kvstore.embed.spawning import start_supervisor
 
 if TYPE_CHECKING:
     from kvstore.embed.status import Record
-    from kvstore.embed.supervisor import Purpose, Report
+    from kvstore.embed.supervisor import Launch, Purpose, Report
 
 logger = logging.getLogger("kvstore.embed")
 member_logger = logging.getLogger("kvstore.embed.member")
@@ -32,6 +37,7 @@ _POLL_S = 0.5
 _REPORT_TIMEOUT_S = 5.0
 _CLOSE_TIMEOUT_S = 20.0
 """Longer than the supervisor waits before it kills the member."""
+_HANDOVER_TIMEOUT_S = 10.0
 _RESPAWN_PAUSE_S = 5.0
 _LEVELS = {
     "debug": logging.DEBUG,
@@ -39,20 +45,31 @@ _LEVELS = {
     "warn": logging.WARNING,
     "error": logging.ERROR,
 }
-_LONE, _CLUSTERED = "lone", "clustered"
+
+_open: dict["Attachment", bool] = {}
+"""Those of this process. Of two threads that close one, only one can take it out."""
 
 
 class Attachment:
     """Keeps the member running from `open` until `close`, or until this process ends.
 
-    A forked process inherits the lock. It gets a thread of its own when it calls `follow`.
+    A forked process inherits the locks. It gets a thread of its own when it calls `follow`.
     """
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, node: object, *, defers_options: bool) -> None:
         self._options = options
+        self._defers_options = defers_options
+        self._node = weakref.ref(node)
         self._directory = options.directory
-        self._lock: list[int] = []
-        """The descriptor while it is open; in a list, so that only one thread can take it out."""
+        self._installation = Installation.current()
+        identity = json.dumps([self._installation.identity, options.shared()])
+        self.release = hashlib.sha256(identity.encode()).hexdigest()[:16]
+        self._users_lock = SharedLock(self._directory.path / files.USERS_LOCK)
+        self._release_lock = SharedLock(self._directory.release_lock(self.release))
+        self._opened_at_ms = time.time_ns() // 1_000_000
+        self._member_release = self.release
+        """That of the last supervisor that has reported."""
+        self._was_ready = False
         self._closing = threading.Event()
         self._followed_in: dict[int, object] = {}
         self._thread: threading.Thread | None = None
@@ -62,16 +79,30 @@ class Attachment:
     @property
     def is_open(self) -> bool:
         """Whether this process uses the member."""
-        return bool(self._lock)
+        return self in _open
 
-    def open(self, timeout_s: float | None) -> None:
+    def is_dropped_in(self, directory: RuntimeDirectory) -> bool:
+        """Whether it is of this directory, and the application can no longer close its node."""
+        return self._node() is None and self._directory.data == directory.data
+
+    def open(self, timeout_s: float | None, *, needs_quorum: bool) -> None:
         """Start the member unless it runs, and wait until it is ready or `abort` is called.
 
         Raises:
             StartFailed: see its subclasses. Nothing is left running for this process.
         """
+        _check_threads()
+        close_dropped(self._directory, keep_one_of=self.release)
+        _open[self] = True
         try:
-            self._wait_until_ready(timeout_s)
+            self._directory.create()
+            report = self.wait("open", timeout_s, needs_quorum=needs_quorum)
+            if differences := self._differences(report):
+                self._options.check_flags()  # while a failure still leaves the old release running
+                logger.warning(
+                    "the member keeps its options until the nodes that have them are closed: %s",
+                    differences,
+                )
         except OSError as problem:
             self.close()
             if isinstance(problem, errors.StartFailed):
@@ -88,36 +119,59 @@ class Attachment:
         """Make `open` give up, from another thread."""
         self._closing.set()
 
-    def _wait_until_ready(self, timeout_s: float | None) -> None:
+    def wait(
+        self,
+        purpose: "Purpose",
+        timeout_s: float | None,
+        *,
+        needs_quorum: bool,
+        canceled: threading.Event | None = None,
+    ) -> "Report":
+        """Wait until the member is ready, or unless `needs_quorum`, until it waits for others."""
         began = time.monotonic()
-        self._directory.create()
-        self._lock.append(self._directory.open_lock(files.USERS_LOCK))
         waiting = "the previous member of this directory to stop"
-        while not self._closing.is_set():
-            report = self._poll("open") if try_lock(self._lock[0], is_shared=True) else None
-            if report is not None:
+        while not (self._closing.is_set() or (canceled and canceled.is_set())):
+            report = self._poll(purpose)
+            if report is not None and not report.get("has_successor"):
                 self._check(report)
-                if report["is_ready"]:
-                    self._mark_kind()
-                    return
+                is_held_up = self._options.peers and (
+                    report["waiting"] or report.get("needs_peers")
+                )
+                if report["is_ready"] or (is_held_up and not needs_quorum):
+                    return report
                 waiting = report["waiting"] or "the member to start"
             if timeout_s is not None and time.monotonic() - began >= timeout_s:
                 raise errors.StartTimeout(f"not ready after {timeout_s:g} s: waiting for {waiting}")
             time.sleep(_WAIT_POLL_S if report and report["waiting"] else _START_POLL_S)
         raise errors.NodeClosed("the node was closed while it started")
 
-    def _check(self, report: "Report") -> None:
-        differences = [
+    def _differences(self, report: "Report") -> str:
+        return "; ".join(
             "secret differs"
             if name == "secret"
             else f"{name} is {report['options'].get(name)!r} there and {value!r} here"
             for name, value in self._options.shared().items()
             if report["options"].get(name) != value
-        ]
-        if differences:
+        )
+
+    def _is_same_member(self, report: "Report") -> bool:
+        """Whether its peer URL is ours. No start could change that."""
+
+        def place(options: dict[str, object]) -> object:
+            return options["address"] and (
+                options["address"],
+                not (options["secret"] or options["tls"]),
+            )
+
+        return place(report["options"]) == place(self._options.shared())
+
+    def _check(self, report: "Report") -> None:
+        differences, can_defer = self._differences(report), self._is_same_member(report)
+        if differences and not (can_defer and self._defers_options):
             raise errors.OptionsConflict(
                 f"the member of {self._directory.data} already runs with other options: "
-                f"{'; '.join(differences)}. To change them, first close all nodes of this directory"
+                f"{differences}. To change them, first close all nodes of this directory"
+                + (", or pass defer_options=True" if can_defer else "")
             )
         if report["failure"] is not None:
             name, message = report["failure"]
@@ -144,66 +198,81 @@ class Attachment:
                 return
             try:
                 report = self._poll("follow")
-                pause_s = 0 if report is not None and report["records"] else _POLL_S
+                if report is None or report.get("has_successor"):
+                    pause_s = _WAIT_POLL_S
+                else:
+                    pause_s = 0 if report["records"] else _POLL_S
             except (OSError, errors.StartFailed) as problem:
                 logger.error("cannot restart the member: %s", problem)  # noqa: TRY400  # no bug
                 pause_s = _RESPAWN_PAUSE_S
 
     def _poll(self, purpose: "Purpose") -> "Report | None":
         """Return the supervisor's report; if there is no supervisor, start one."""
+        if not (self.is_open and self._users_lock.hold() and self._release_lock.hold()):
+            return None
         report = self._ask(purpose)
-        if report is None and not self._is_supervised():
-            if purpose == "follow":
-                logger.warning("the supervisor of %s has ended: starting it", self._directory.data)
-            self._check_directory()
-            start_supervisor(
-                {
-                    "directory": str(self._directory.data),
-                    "working_directory": self._options.working_directory,
-                    "flags": self._options.member_flags(),
-                    "files": self._options.derived_files(),
-                    "options": self._options.shared(),
-                }
-            )
+        if report is None:
+            if not is_held(self._directory.path / files.SUPERVISOR_LOCK):
+                self._start_supervisor(purpose)
+            return None
+        if report["is_ready"] and not self._was_ready and self._is_same_member(report):
+            self._was_ready = True
+            self._directory.mark_kind(is_lone=not self._options.peers)
+        self._member_release = report.get("release", "")
+        # A supervisor of 0.3.0 knows no releases. It ends with its own once it sees no other user.
+        is_outdated = not self._member_release and not report["has_left"]
+        if is_outdated and purpose == "follow" and self._can_start():
+            self._users_lock.suspend()
         return report
 
-    def _is_supervised(self) -> bool:
-        lock = self._directory.open_lock(files.SUPERVISOR_LOCK)
-        try:
-            return not try_lock(lock)
-        finally:
-            unlock(lock)  # closing is not enough if another thread has forked
-            os.close(lock)
+    def _can_start(self) -> bool:
+        return not self._installation.obstacle() and _owner(self._directory) == os.geteuid()
 
-    def _check_directory(self) -> None:
-        """Refuse data that is of the other kind or of another user; mark a new directory."""
-        data, path = self._directory.data, self._directory.path
-        if (owner := path.stat().st_uid) != os.geteuid():
-            raise errors.WrongDirectory(
-                f"{data} belongs to the user with ID {owner}, who could not use the files that a "
-                "member of this user writes. Run as that user, or change the directory's owner"
-            )
-        other = _LONE if self._options.peers else _CLUSTERED
+    def _start_supervisor(self, purpose: "Purpose") -> None:
+        if obstacle := self._installation.obstacle():
+            raise errors.StartFailed(obstacle)
+        if self._member_release != self.release:
+            logger.info("the member of %s moves to this release", self._directory.data)
+        elif purpose == "follow":
+            logger.warning("the supervisor of %s has ended: starting it", self._directory.data)
+        check_owner(self._directory)
+        self._check_kind()
+        launch: Launch = {
+            "directory": str(self._directory.data),
+            "working_directory": self._options.working_directory,
+            "flags": self._options.member_flags(self._opened_at_ms),
+            "files": self._options.derived_files(),
+            "options": self._options.shared(),
+            "release": self.release,
+        }
+        start_supervisor(launch, self._installation)
+
+    def _check_kind(self) -> None:
+        """Refuse data that is of the other kind of node; mark a new directory."""
+        from kvstore.server.data_directory import RESTORE_STAGING
+
+        directory, is_lone = self._directory, not self._options.peers
         # Restored data gets its kind only from a start that succeeds.
-        if not (data / "member" / "identity.json").exists():
-            self._mark_kind()
-        elif (path / other).exists():
+        if not directory.has_member():
+            if not (directory.data / RESTORE_STAGING).exists():
+                directory.mark_kind(is_lone=is_lone)
+        elif is_lone and (directory.path / files.CLUSTERED).exists():
             raise errors.WrongDirectory(
-                f"{data} holds a lone store, which cannot join a cluster. Give this node an empty "
-                "directory, or one to which you have restored a snapshot with this node's address"
-                if other == _LONE
-                else f"{data} belongs to a node of a cluster, and alone it would diverge from the "
-                "others. Give address and peers again, or restore a snapshot to a new directory"
+                f"{directory.data} belongs to a node of a cluster, and alone it would diverge from "
+                "the others. Give address and peers again, or give up that cluster with "
+                "kvstore.embed.make_cluster_of_one"
             )
-
-    def _mark_kind(self) -> None:
-        kind, other = (_CLUSTERED, _LONE) if self._options.peers else (_LONE, _CLUSTERED)
-        (self._directory.path / other).unlink(missing_ok=True)
-        (self._directory.path / kind).touch()
+        elif not is_lone and (directory.path / files.LONE).exists():
+            raise errors.WrongDirectory(
+                f"{directory.data} holds a lone store, which cannot join a cluster. Give this node "
+                "an empty directory, or begin a cluster with this data: call "
+                "kvstore.embed.make_cluster_of_one, on one node only"
+            )
 
     def _ask(self, purpose: "Purpose") -> "Report | None":
         """Fetch a report and log its records; None if no supervisor answers."""
-        request = {"user": f"{os.getpid()}-{id(self)}", "purpose": purpose}
+        release = self.release if purpose != "close" and self._can_start() else None
+        request = {"user": f"{os.getpid()}-{id(self)}", "purpose": purpose, "release": release}
         parts = []
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(_CLOSE_TIMEOUT_S if purpose == "close" else _REPORT_TIMEOUT_S)
@@ -245,9 +314,7 @@ class Attachment:
 
     def close(self) -> None:
         """Stop using the member. If no other process uses it, wait until it has stopped."""
-        try:
-            lock = self._lock.pop()
-        except IndexError:
+        if not _open.pop(self, False):
             return
         atexit.unregister(self.close)
         if os.getpid() in self._followed_in:
@@ -256,10 +323,62 @@ class Attachment:
                 self._thread.join(
                     _REPORT_TIMEOUT_S
                 )  # in a signal handler, it may be waiting for us
-        os.close(lock)  # not LOCK_UN, which would also release it for parents and children
+        self._users_lock.close()
+        self._release_lock.close()
         with suppress(PermissionError):  # a worker that has dropped its privileges
-            self._ask("close")
+            report = self._ask("close")
+            if report is not None and report.get("has_successor") and self._options.peers:
+                self._wait_for_successor()
         self.pid = None
+
+    def _wait_for_successor(self) -> None:
+        """Keep a rolling deploy from going on to the next replica while this member is down."""
+        deadline = time.monotonic() + _HANDOVER_TIMEOUT_S
+        users = self._directory.path / files.USERS_LOCK
+        while time.monotonic() < deadline and users.exists() and is_held(users):
+            report = self._ask("close")
+            if report and (report["is_ready"] or report["waiting"] or report["failure"]):
+                return
+            time.sleep(_WAIT_POLL_S)
+
+
+def close_dropped(directory: RuntimeDirectory, *, keep_one_of: str = "") -> None:
+    """Close the directory's nodes that were dropped unclosed, but for one of the given release.
+
+    The garbage collector cannot do that: a program may keep only a node's client, or its port.
+    """
+    dropped = [attachment for attachment in list(_open) if attachment.is_dropped_in(directory)]
+    kept = next((attachment for attachment in dropped if attachment.release == keep_one_of), None)
+    for attachment in dropped:
+        if attachment is not kept:
+            attachment.close()
+
+
+def check_owner(directory: RuntimeDirectory) -> None:
+    """Raise `WrongDirectory` if the data is another user's."""
+    if (owner := _owner(directory)) != os.geteuid():
+        raise errors.WrongDirectory(
+            f"{directory.data} belongs to the user with ID {owner}, who could not use the files "
+            "that a member of this user writes. Run as that user, or change the directory's owner"
+        )
+
+
+def _owner(directory: RuntimeDirectory) -> int:
+    try:
+        return directory.path.stat().st_uid
+    except FileNotFoundError:  # whoever creates it
+        return os.geteuid()
+
+
+def _check_threads() -> None:
+    """Without thread support, the workers that uWSGI forks from a process with a thread hang."""
+    uwsgi = sys.modules.get("uwsgi")
+    if uwsgi is None or getattr(uwsgi, "has_threads", True):
+        return
+    cause = "uWSGI runs without threads, which a node needs: start it with --enable-threads"
+    if uwsgi.worker_id() == 0:
+        raise errors.StartFailed(cause)
+    logger.warning("%s. Until then, leases and locks are renewed only during requests", cause)
 
 
 def _log(record: "Record") -> None:

@@ -3,7 +3,7 @@
 HKDF turns the secret into the key of a CA, so every node computes the same CA by itself, and signs
 a certificate for a new random key. The CA's key is never stored.
 
-Nothing expires. Whoever has the secret can sign new certificates anyway, and an end date would only
+A node's never expires. Whoever has the secret can sign new ones anyway, and an end date would only
 stop a cluster that has run for years or whose clocks are wrong. To revoke, change the secret.
 
 Nodes of different releases must derive the same CA: its key and its name are a stored format.
@@ -23,7 +23,8 @@ from kvstore.server.tls.certificates import KeyPair, authority, signed
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 _SCALAR_BYTES = 48
 """Longer than the order, so that the reduction has no noticeable bias (FIPS 186-5, A.2.1)."""
-_VALID_FROM = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
+_VALID_FROM = datetime.datetime(1970, 1, 1, 0, 5, tzinfo=datetime.UTC)
+"""Certificates are backdated by five minutes, and rustls refuses a date before 1970."""
 _VALID_DAYS = (datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC) - _VALID_FROM).days
 
 
@@ -42,13 +43,17 @@ class Issued(NamedTuple):
     key: bytes
 
 
-def issue(secrets: Sequence[str], port: Port, *, hosts: Sequence[str]) -> Issued:
+def issue(
+    secrets: Sequence[str], port: Port, *, hosts: Sequence[str], days: int | None = None
+) -> Issued:
     """Issue a certificate under the first secret, and trust those of all of them.
 
-    Without `hosts` it is a client's. It has no common name, and so identifies no user.
+    Without `hosts` it is a client's. It has no common name, and so identifies no user. With
+    `days`, it expires.
     """
     authorities = [_authority(secret, port) for secret in secrets]
-    leaf = signed(authorities[0], "", hosts, now=_VALID_FROM, days=_VALID_DAYS)
+    now = _VALID_FROM if days is None else datetime.datetime.now(datetime.UTC)
+    leaf = signed(authorities[0], "", hosts, now=now, days=days or _VALID_DAYS)
     trusted = b"".join(pair.certificate_pem for pair in authorities)
     return Issued(trusted, leaf.certificate_pem, leaf.key_pem)
 

@@ -1,5 +1,6 @@
 """`Node` and `AsyncNode`: a member that runs while the application does, and a client for it."""
 
+import threading
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Generic, Self, TypedDict, TypeVar
 
@@ -39,6 +40,8 @@ class _BaseNode(Generic[AnyClient]):
         listen_address: str | None = None,
         client_address: str | None = None,
         flags: Sequence[str] = (),
+        defer_options: bool = False,
+        wait: bool = True,
         timeout: float | None = 60.0,
         user: str | None = None,
         password: str = "",
@@ -61,12 +64,22 @@ class _BaseNode(Generic[AnyClient]):
         )
         self._timeout_s = checked_seconds(timeout, "timeout")
         self._client_options = _ClientOptions(user=user, password=password, timing=timing)
-        self._attachment = Attachment(self._options)
+        self._defers_options, self._needs_quorum = defer_options, wait
+        self._attachment = self._new_attachment()
         self._client: AnyClient | None = None
         self._constructed()
 
     def _constructed(self) -> None:
         """Finish the constructor, so that a subclass need not repeat its arguments."""
+
+    def _new_attachment(self) -> Attachment:
+        return Attachment(self._options, self, defers_options=self._defers_options)
+
+    def _wait_ready(self, timeout_s: float | None, canceled: threading.Event | None = None) -> None:
+        if self._client is None:
+            raise NodeClosed(f"{self!r} was closed, or has not been started")
+        self._attachment.follow()
+        self._attachment.wait("follow", timeout_s, needs_quorum=True, canceled=canceled)
 
     def __repr__(self) -> str:
         state = "closed" if self._client is None else "open"
@@ -125,6 +138,9 @@ class Node(_BaseNode["Client"]):
         client_address: a `host:port` at which to serve other clients and the web UI. With `secret`
             or `tls`, it requires mutual TLS.
         flags: further flags of `kvstored`, as in `["--backup-target=/backups"]`.
+        defer_options: if the member already runs with other options, use it as it is, instead of
+            raising `OptionsConflict`. It restarts with these once the nodes with those are closed.
+        wait: whether to wait for the other nodes. If not, the client's calls do, or `wait_ready`.
         timeout: the seconds to wait until the member is ready; None waits forever.
         user: the user that `client` authenticates as, once users are enabled.
         password: the password of `user`.
@@ -135,7 +151,7 @@ class Node(_BaseNode["Client"]):
     """
 
     def _constructed(self) -> None:
-        self._attachment.open(self._timeout_s)
+        self._attachment.open(self._timeout_s, needs_quorum=self._needs_quorum)
         try:
             from kvstore.client import Client
 
@@ -150,6 +166,14 @@ class Node(_BaseNode["Client"]):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def wait_ready(self, timeout: float | None = 60.0) -> None:
+        """Wait until the member is ready, as the constructor does without `wait=False`.
+
+        Raises:
+            StartFailed: it is not ready in time, or cannot start. The node stays open.
+        """
+        self._wait_ready(checked_seconds(timeout, "timeout"))
 
     def close(self) -> None:
         """Close the client, and stop using the member. The node stays a member of the cluster.
@@ -194,7 +218,7 @@ class AsyncNode(_BaseNode["AsyncClient"]):
 
         if self._attachment.is_open:
             raise RuntimeError(f"{self!r} has already been started")
-        attachment = self._attachment = Attachment(self._options)
+        attachment = self._attachment = self._new_attachment()
         opened = asyncio.get_running_loop().run_in_executor(None, self._open, attachment)
         try:
             kind = await asyncio.shield(opened)
@@ -209,7 +233,7 @@ class AsyncNode(_BaseNode["AsyncClient"]):
         """Do all that would block the event loop, which includes an import."""
         from kvstore.client import AsyncClient
 
-        attachment.open(self._timeout_s)
+        attachment.open(self._timeout_s, needs_quorum=self._needs_quorum)
         return AsyncClient
 
     async def __aenter__(self) -> Self:
@@ -218,6 +242,16 @@ class AsyncNode(_BaseNode["AsyncClient"]):
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    async def wait_ready(self, timeout: float | None = 60.0) -> None:  # noqa: ASYNC109  # as in `Node`
+        """Wait until the member is ready; see `Node.wait_ready`."""
+        import asyncio
+
+        canceled = threading.Event()
+        try:
+            await asyncio.to_thread(self._wait_ready, checked_seconds(timeout, "timeout"), canceled)
+        finally:
+            canceled.set()
 
     async def close(self) -> None:
         """Close the client, and stop using the member. See `Node.close`."""

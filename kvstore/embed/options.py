@@ -5,7 +5,6 @@ import math
 import os
 import re
 import socket
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -89,13 +88,13 @@ class Options:
         peers: str | Sequence[str],
         secret: str | Sequence[str] | None,
         tls: Certificates | None,
-        name: str | None,
-        voters: int,
-        replace_voter_after: float | None,
-        forget_after: float | None,
-        listen_address: str | None,
-        client_address: str | None,
-        flags: Sequence[str],
+        name: str | None = None,
+        voters: int = 3,
+        replace_voter_after: float | None = None,
+        forget_after: float | None = None,
+        listen_address: str | None = None,
+        client_address: str | None = None,
+        flags: Sequence[str] = (),
     ) -> "Options":
         """Validate the arguments.
 
@@ -172,28 +171,40 @@ class Options:
             "flags": list(self.flags),
         }
 
-    def member_flags(self) -> list[str]:
-        """Return the flags of `kvstored`."""
+    @property
+    def peer_url(self) -> str:
+        """The member's URL. A lone member's ID derives from it, so that names no directory."""
+        return str(self.address or f"unix://{files.PEER_SOCKET}")
+
+    def check_flags(self) -> None:
+        """Raise `InvalidOptions` for unknown flags and invalid values, as a start would."""
+        from kvstore.server.config import parser
+
+        try:
+            parser.read(self.flags, {})
+        except (parser.FlagError, parser.HelpWanted) as problem:
+            raise InvalidOptions(f"flags: {problem}. `kvstored --help` lists them") from None
+
+    def member_flags(self, opened_at_ms: int = 0) -> list[str]:
+        """Return the flags of `kvstored`, for a node that was opened at this Unix time."""
         return [
             f"--name={self.name}",
             f"--data-dir={self.directory.data}",
-            *self._peer_flags(),
+            f"--initial-advertise-peer-urls={self.peer_url}",
+            *self._peer_flags(opened_at_ms),
             *self._client_flags(),
             *_DEFAULT_FLAGS,
             *self.flags,
         ]
 
-    def _peer_flags(self) -> list[str]:
+    def _peer_flags(self, opened_at_ms: int) -> list[str]:
         if self.address is None:
             return [
                 f"--listen-peer-urls=unix://{self.directory.member_socket_path(files.PEER_SOCKET)}",
-                # The member's ID derives from this, and must survive a move of the directory.
-                f"--initial-advertise-peer-urls=unix://{files.PEER_SOCKET}",
-                f"--opened-at-unix-ms={time.time_ns() // 1_000_000}",
+                f"--opened-at-unix-ms={opened_at_ms}",
             ]
         flags = [
             f"--listen-peer-urls={self.listen_address}",
-            f"--initial-advertise-peer-urls={self.address}",
             f"--peers={','.join(map(str, self.peers))}",
             f"--voters={self.voters}",
             f"--replace-voter-after={_duration(self.replace_voter_after)}",
@@ -349,8 +360,8 @@ def _checked_flags(flags: Sequence[object]) -> tuple[str, ...]:
             raise InvalidOptions(f"flags: a node takes no --{name}; use {_RESERVED_FLAGS[name]}=")
         if name == "force-new-cluster":
             raise InvalidOptions(
-                f"flags: {flag} would remove the other nodes at every restart. Run kvstored with "
-                "it once, and then open the node without it"
+                f"flags: {flag} would remove the other nodes at every restart. Call "
+                "kvstore.embed.make_cluster_of_one once instead"
             )
         if "log" in name.split("-") and flag != "--log-level=debug":
             raise InvalidOptions(

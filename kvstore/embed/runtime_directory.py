@@ -1,15 +1,14 @@
 """The files in `<directory>/embed/`, which only their owner can reach.
 
-    users.lock        every process that uses the member holds a shared lock on it
-    supervisor.lock   the supervisor and its member hold an exclusive lock on it
-    supervisor.sock   where the supervisor reports the member's state and log
-    client.sock       where the member serves clients
-    peer.sock         the peer port of a member without peers, which nobody connects to
-    lone, clustered   one exists, and says how the data was first opened
-    *.pem             the certificates that are derived from a secret, while the member runs
-
-The kernel releases a lock when its last holder ends, however it ends, and a forked process holds
-its parent's locks too. So no list of processes is needed.
+users.lock        every process that uses the member holds a shared lock on it
+release-*.lock    and one on that of its release: its installation and its options
+conversion.lock   `make_cluster_of_one` holds an exclusive lock on it
+supervisor.lock   the supervisor and its member hold an exclusive lock on it
+supervisor.sock   where the supervisor reports the member's state and log
+client.sock       where the member serves clients
+peer.sock         the peer port of a member without peers, which nobody connects to
+lone, clustered   one exists, and says which kind of node the data is of
+*.pem             the certificates that are derived from a secret, while the member runs
 """
 
 import os
@@ -21,9 +20,12 @@ from kvstore.base import socket_paths
 NAME = "embed"
 USERS_LOCK = "users.lock"
 SUPERVISOR_LOCK = "supervisor.lock"
+CONVERSION_LOCK = "conversion.lock"
 SUPERVISOR_SOCKET = "supervisor.sock"
 CLIENT_SOCKET = "client.sock"
 PEER_SOCKET = "peer.sock"
+PEER_KEY = "peer-key.pem"
+LONE, CLUSTERED = "lone", "clustered"
 
 
 class RuntimeDirectory:
@@ -42,9 +44,22 @@ class RuntimeDirectory:
         if self.path.stat().st_mode & 0o077:  # a copy, or a volume that was opened to a group
             self.path.chmod(0o700)
 
-    def open_lock(self, name: str) -> int:
-        """Return a new descriptor of a lock file."""
-        return os.open(self.path / name, os.O_RDWR | os.O_CREAT, 0o600)
+    def has_member(self) -> bool:
+        """Whether a member has been created or restored here."""
+        return (self.data / "member" / "identity.json").exists()
+
+    def mark_kind(self, *, is_lone: bool) -> None:
+        """Record which kind of node the data is of."""
+        (self.path / (CLUSTERED if is_lone else LONE)).unlink(missing_ok=True)
+        (self.path / (LONE if is_lone else CLUSTERED)).touch()
+
+    def release_lock(self, release: str) -> Path:
+        """Return the lock file of a release's processes."""
+        return self.path / f"release-{release}.lock"
+
+    def release_locks(self) -> list[Path]:
+        """Return those of all releases, held or not."""
+        return list(self.path.glob("release-*.lock"))
 
     def socket_path(self, name: str) -> str:
         """Return a socket's address, which is valid now."""

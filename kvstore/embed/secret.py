@@ -4,14 +4,17 @@ import base64
 import os
 import re
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kvstore.base.atomic_file import write_atomically
 from kvstore.embed.errors import InvalidOptions
 
 if TYPE_CHECKING:
     from kvstore.client import Tls
 
 _BYTES = 32
+_DAYS_MAX = 36_500
 _DISTINCT_BYTES_MIN = 18
 """32 random bytes have fewer with a probability below 1e-12."""
 _HEXADECIMAL = re.compile(r"(?:[0-9a-fA-F]{2})+")
@@ -35,6 +38,30 @@ def client_tls(secret: str | Sequence[str]) -> "Tls":
 
     issued = issue(checked_secrets(secret), Port.CLIENT, hosts=())
     return Tls(ca=issued.ca, certificate=issued.certificate, key=issued.key)
+
+
+def export_client_tls(
+    secret: str | Sequence[str], directory: str | os.PathLike[str], *, days: int = 365
+) -> None:
+    """Write `ca.pem`, `client.pem` and `client-key.pem` for a client that must not have the secret.
+
+    For `days`, they let it connect to any node's `client_address`. It can act neither as a peer
+    nor as a server, and has no user's rights.
+
+    Raises:
+        InvalidOptions: the secret is weak, or `days` is out of range.
+        OSError: the files cannot be written.
+    """
+    from kvstore.embed.certificates import Port, issue
+
+    if days not in range(1, _DAYS_MAX + 1):
+        raise InvalidOptions(f"days must be an integer from 1 to {_DAYS_MAX}, not {days!r}")
+    issued = issue(checked_secrets(secret), Port.CLIENT, hosts=(), days=days)
+    folder = Path(directory).expanduser()
+    folder.mkdir(parents=True, exist_ok=True)
+    write_atomically(folder / "ca.pem", issued.ca)
+    write_atomically(folder / "client.pem", issued.certificate)
+    write_atomically(folder / "client-key.pem", issued.key, is_secret=True)
 
 
 def checked_secrets(secret: str | Sequence[str]) -> tuple[str, ...]:

@@ -11,10 +11,10 @@ import socket
 import sys
 import time
 from contextlib import suppress
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kvstore.embed.errors import StartFailed
+from kvstore.embed.installation import Installation
 
 if sys.platform != "win32":  # where a node refuses to start
     import posix
@@ -28,16 +28,17 @@ _RESET_SIGNALS = ("SIGCHLD", "SIGTERM", "SIGINT", "SIGHUP")
 """An ignored signal would stay ignored."""
 
 
-def start_supervisor(launch: "Launch") -> None:
+def start_supervisor(launch: "Launch", installation: Installation) -> None:
     """Start a supervisor, and return when it listens or has found that another one runs.
 
     Raises:
         OSError: it cannot be started, or cannot use the directory.
         StartFailed: it failed in another way.
     """
-    python = _interpreter()
+    python = str(installation.python)
     # The member must not tell systemd that the application is ready.
     environment = {k: v for k, v in os.environ.items() if k != "NOTIFY_SOCKET"}
+    environment["PYTHONPATH"] = os.pathsep.join(installation.path)
     ours, theirs = socket.socketpair()
     with ours:
         with theirs:
@@ -55,7 +56,7 @@ def start_supervisor(launch: "Launch") -> None:
             output = _exchange(ours, launch)
         finally:
             _reap(pid)
-    _check(output)
+    _check(output, python)
 
 
 def _exchange(connection: socket.socket, launch: "Launch") -> str:
@@ -70,12 +71,12 @@ def _exchange(connection: socket.socket, launch: "Launch") -> str:
     return output.decode(errors="replace").strip()
 
 
-def _check(output: str) -> None:
+def _check(output: str, python: str) -> None:
     """Raise the failure in the last line, before which the interpreter may have warned."""
     try:
         result = json.loads(output.rpartition("\n")[2])
     except ValueError:
-        raise StartFailed(f"cannot run the supervisor with {_interpreter()}: {output}") from None
+        raise StartFailed(f"cannot run the supervisor with {python}: {output}") from None
     if result["message"]:
         raise OSError(result["errno"], result["message"])
 
@@ -85,11 +86,3 @@ def _reap(pid: int) -> None:
     with suppress(ChildProcessError):  # the application reaps its children itself
         while posix.waitpid(pid, os.WNOHANG)[0] == 0:
             time.sleep(_REAP_INTERVAL_S)
-
-
-def _interpreter() -> str:
-    """Return the Python to run. In a server that embeds Python, `sys.executable` is the server."""
-    if Path(sys.executable or "").name.startswith(("python", "pypy")):
-        return sys.executable
-    major, minor = sys.version_info[:2]
-    return str(Path(sys.exec_prefix, "bin", f"python{major}.{minor}"))

@@ -18,6 +18,8 @@ _DIRECTORY_CAUSES = (
     "DuplicateMember",
     "KeyspaceInUse",
 )
+_PHASES_WITH_PEERS = (Phase.SUSPECT, Phase.RECOVERING, Phase.CATCHING_UP)
+_EXIT_EXCEPTION = 1
 _EXIT_USAGE = 2
 _OTHER_LINES_KEPT = 10
 
@@ -35,13 +37,17 @@ class Status:
 
     def __init__(self) -> None:
         self.is_ready = False
+        self.needs_peers = False
+        """Whether it has done all that it can do by itself to become ready."""
+        self.cannot_load = False
+        """Whether its Python has failed before the first phase, as if a package were gone."""
         self.has_left = False
         """Whether it was removed from the cluster while it served."""
         self.leave_refusal = ""
         self.waiting = ""
         """What the member last said it is waiting for."""
         self.failure: Failure | None = None
-        self._last = PhaseReport()
+        self._last: PhaseReport | None = None
         self._other_lines: deque[str] = deque(maxlen=_OTHER_LINES_KEPT)
 
     def read(self, line: str) -> Record:
@@ -59,6 +65,7 @@ class Status:
         """Take note of the member's phase."""
         self._last, self.leave_refusal = report, report.leave_refusal
         self.waiting, self.failure = report.waiting, None
+        self.needs_peers = report.phase in _PHASES_WITH_PEERS
         if report.doubt:
             self.waiting = f"{self.waiting or 'its peers'}. Also, {_with_arguments(report.doubt)}"
         if report.phase is Phase.DISK_FULL:
@@ -71,9 +78,10 @@ class Status:
     def exited(self, code: int) -> None:
         """Take note of the process's end. After a successful start, that is no failure to start."""
         was_ready, self.is_ready = self.is_ready, False
+        self.cannot_load = self._last is None and code == _EXIT_EXCEPTION
         if was_ready or self.has_left:
             return
-        if self._last.phase is Phase.STOPPED and self._last.cause:
+        if self._last is not None and self._last.phase is Phase.STOPPED and self._last.cause:
             self.failure = _failure(self._last)
         elif code == _EXIT_USAGE:
             self.failure = Failure("InvalidOptions", "; ".join(self._other_lines))
@@ -91,6 +99,11 @@ def _with_arguments(advice: str) -> str:
     """Reword the advice for a moved or duplicate member, which names flags, not arguments."""
     advice = advice.replace("its --name and peer URLs", "its name and address")
     advice = advice.replace("Check --name and the peer URLs", "Give each node its own address")
+    advice = re.sub(
+        r"Restore with --initial-advertise-peer-urls=.*",
+        "To go on at this address, call kvstore.embed.make_cluster_of_one, on one node only",
+        advice,
+    )
     return re.sub(r"start it with --name (.+)", r'open the node with name="\1"', advice)
 
 

@@ -2,6 +2,10 @@
 
 No process of the application can do this: each may exit, be killed or block before the others.
 
+It belongs to the *release* of the process that started it: an installation, and options. Once that
+release has no process left, or is deleted, it ends in favor of another that uses the directory. So
+releases that overlap need no order, and a rollback is a deploy like any other.
+
 It reads a `Launch` from its input. It writes whether it could start to its output, and from then
 on answers each connection with one `Report`. It imports little, because its memory counts
 toward that of every application.
@@ -16,14 +20,16 @@ import sys
 import threading
 import time
 from collections import deque
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Literal, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.phase import PhaseReport
-from kvstore.base.system_calls import try_lock
+from kvstore.base.system_calls import memory_file, try_lock
 from kvstore.embed import runtime_directory as files
+from kvstore.embed.installation import Installation
+from kvstore.embed.locks import exclusively, is_held, open_lock
 from kvstore.embed.runtime_directory import RuntimeDirectory
 from kvstore.embed.status import Record, Status, ending
 from kvstore.local.launch import STOP_TIMEOUT_S, start_member
@@ -39,6 +45,8 @@ _RECORDS_MAX = 2000
 _RECORDS_PER_REPORT = 200
 _READER_SILENCE_S = 2.0
 """The log goes to one process, until that has not asked for this long."""
+_SUCCESSOR_SILENCE_S = 2.0
+"""A process that has not asked for this long is not relied on to start the next supervisor."""
 
 
 Purpose = Literal["open", "follow", "leave", "close"]
@@ -46,7 +54,7 @@ Purpose = Literal["open", "follow", "leave", "close"]
 
 
 class Launch(TypedDict):
-    """What to run."""
+    """What to run. Here and below, the fields that are not required came after 0.3.0."""
 
     directory: str
     working_directory: str
@@ -56,6 +64,7 @@ class Launch(TypedDict):
     """The contents of files to keep in the runtime directory while the member runs, by name."""
     options: dict[str, object]
     """The options that all users must agree on."""
+    release: NotRequired[str]
 
 
 class Request(TypedDict):
@@ -63,6 +72,8 @@ class Request(TypedDict):
 
     user: str
     purpose: Purpose
+    release: NotRequired[str | None]
+    """None if the user could not start a supervisor."""
 
 
 class Report(TypedDict):
@@ -76,6 +87,10 @@ class Report(TypedDict):
     leave_refusal: str
     failure: tuple[str, str] | None
     records: list[Record]
+    release: NotRequired[str]
+    needs_peers: NotRequired[bool]
+    has_successor: NotRequired[bool]
+    """Whether this supervisor has stopped its member, for another release to start one."""
 
 
 class Supervisor:
@@ -85,8 +100,12 @@ class Supervisor:
         self._launch = launch
         self._directory = directory
         self._opened = os.open(directory.path, os.O_RDONLY | os.O_DIRECTORY)
-        self._lock = lock
-        self._users = directory.open_lock(files.USERS_LOCK)
+        self._users = open_lock(directory.path / files.USERS_LOCK)
+        self._release = launch.get("release", "")
+        self._installation = Installation(Path(sys.executable), ())
+        self._successors: dict[str, float] = {}
+        """When each user of another release last asked."""
+        self._has_successor = False
         self._status = Status()
         self._records: deque[Record] = deque()
         self._dropped = 0
@@ -96,20 +115,25 @@ class Supervisor:
         self._lifeline: int | None = None
         self._reader, self._reader_seen = "", 0.0
         self._next_leave_at = 0.0
+        self._flags, self._inherited, self._open_files = launch["flags"], [lock], ExitStack()
         for name, content in launch["files"].items():
-            write_atomically(directory.path / name, content.encode(), is_secret=True)
+            self._provide(directory.path / name, content.encode())
         (directory.path / files.SUPERVISOR_SOCKET).unlink(missing_ok=True)
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(directory.socket_path(files.SUPERVISOR_SOCKET))
         self._listener.listen()
         self._member = SupervisedProcess(self._start)
 
-    def run(self) -> socket.socket | None:
-        """Serve until the member is unused and has stopped; return the last user's connection."""
+    def run(self) -> list[socket.socket]:
+        """Serve until the member has stopped; return the connections of the users that wait."""
         self._listener.settimeout(_TICK_S)
         while True:
             connection, request = self._accept()
-            if self._is_unused():
+            self._note_successor(request)
+            if self._is_unused() or self._cannot_restart():
+                break
+            if self._is_superseded():
+                self._has_successor = True
                 break
             if connection is not None:
                 with connection:
@@ -120,20 +144,58 @@ class Supervisor:
             if request["purpose"] == "open" or not self._status.has_left:
                 self._restart_if_due()
         self._stop()
-        if connection is None:  # a user may have closed just now, and be waiting
-            self._listener.settimeout(0)
+        self._listener.settimeout(0)
+        if connection is None:
             connection, request = self._accept()
-        if connection is not None:
-            self._reader = ""
-            self._respond(connection, request, records_max=_RECORDS_MAX)
-        return connection
+        waiting = []
+        while connection is not None:
+            waiting.append(connection)
+            if request["purpose"] != "open":  # that user must judge the next member, not this one
+                self._reader = ""
+                self._respond(connection, request, records_max=_RECORDS_MAX)
+            connection, request = self._accept()
+        return waiting
 
     def _is_unused(self) -> bool:
         """Whether to stop. The lock then keeps new users waiting until this process has ended."""
         is_deleted = os.fstat(self._users).st_nlink == 0
         return is_deleted or try_lock(self._users)
 
+    def _cannot_restart(self) -> bool:
+        """Whether to stop, because the path of a user may have what this process's has lost."""
+        return self._member.restarts > 0 and self._status.cannot_load
+
+    def _note_successor(self, request: Request) -> None:
+        now = time.monotonic()
+        self._successors = {
+            user: seen_at
+            for user, seen_at in self._successors.items()
+            if user != request["user"] and now - seen_at < _SUCCESSOR_SILENCE_S
+        }
+        stays = request["purpose"] in ("open", "follow")
+        if stays and request["release"] not in (None, self._release):
+            self._successors[request["user"]] = now
+
+    def _is_superseded(self) -> bool:
+        # The next member of a node that has left would join again.
+        if not (self._release and self._successors) or self._status.has_left:
+            return False
+        is_deleted = bool(self._installation.obstacle())
+        return is_deleted or not is_held(self._directory.release_lock(self._release))
+
     # --- the member
+
+    def _provide(self, path: Path, content: bytes) -> None:
+        """Write a file. A peer's key is as good as the secret, so it stays in memory if it can."""
+        is_key = path.name == files.PEER_KEY
+        alias = self._open_files.enter_context(memory_file(path.name)) if is_key else None
+        if alias is None:
+            write_atomically(path, content, is_secret=True)
+            return
+        path.unlink(missing_ok=True)
+        Path(alias).write_bytes(content)
+        self._inherited.append(int(Path(alias).name))
+        self._flags = [flag.replace(str(path), alias) for flag in self._flags]
 
     def _start(self) -> subprocess.Popen[bytes]:
         self._directory.link()
@@ -143,11 +205,11 @@ class Supervisor:
         reports, reporting = os.pipe()
         try:
             process = start_member(
-                [*_MEMBER_COMMAND, *self._launch["flags"]],
+                [*_MEMBER_COMMAND, *self._flags],
                 output=subprocess.PIPE,
                 phases=reporting,
                 stdin=stdin,
-                pass_fds=(self._lock,),
+                pass_fds=self._inherited,
             )
         except OSError:
             os.close(reports)
@@ -219,7 +281,7 @@ class Supervisor:
     # --- the users
 
     def _accept(self) -> tuple[socket.socket | None, Request]:
-        nobody = Request(user="", purpose="follow")
+        nobody = Request(user="", purpose="follow", release=None)
         try:
             connection, _ = self._listener.accept()
         except (TimeoutError, BlockingIOError):
@@ -227,7 +289,11 @@ class Supervisor:
         connection.settimeout(_REQUEST_TIMEOUT_S)
         try:
             message = json.loads(connection.recv(_REQUEST_BYTES_MAX))
-            return connection, Request(user=message["user"], purpose=message["purpose"])
+            return connection, Request(
+                user=str(message["user"]),
+                purpose=message["purpose"],
+                release=message.get("release", ""),
+            )
         except (OSError, ValueError, LookupError, TypeError):  # a user that is alive asks again
             connection.close()
             return None, nobody
@@ -247,6 +313,9 @@ class Supervisor:
                 leave_refusal=status.leave_refusal,
                 failure=status.failure,
                 records=records,
+                release=self._release,
+                needs_peers=status.needs_peers,
+                has_successor=self._has_successor,
             )
         try:
             connection.sendall(json.dumps(report).encode())
@@ -287,9 +356,13 @@ def _detach() -> None:
 def _prepare(launch: Launch) -> Supervisor | None:
     """Return the supervisor, with its member started; None if the directory already has one."""
     directory = RuntimeDirectory(Path(launch["directory"]))
-    lock = directory.open_lock(files.SUPERVISOR_LOCK)
+    lock = open_lock(directory.path / files.SUPERVISOR_LOCK)
     if not try_lock(lock):
         return None
+    for path in directory.release_locks():
+        with exclusively(path) as is_unused:
+            if is_unused:
+                path.unlink()
     with suppress(FileNotFoundError):  # a deployment may have replaced it since
         os.chdir(launch["working_directory"])
     # An application that still runs 0.3.0, after an upgrade in place, names sockets by descriptor.
@@ -314,7 +387,7 @@ def main() -> None:
         for descriptor in range(3):
             os.dup2(nothing.fileno(), descriptor)
     try:
-        _connection = supervisor.run()
+        _connections = supervisor.run()
     finally:
         # The last user waits for its connection to close, and so for the end of this process.
         os._exit(0)

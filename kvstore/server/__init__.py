@@ -16,6 +16,6 @@ read `server`.
 * `discovery`: finding the initial members, or joining a cluster.
 * `metrics` and `logs`: observability. `continuous_backup` runs the agent of `kvstore.backup`.
 * `restore`: data directories from backups. `data_directory` keeps a member from starting on etcd's
-  data or on an unfinished restore.
+  data or on an unfinished restore. `cluster_of_one` restores a directory from itself.
 * `interpreter`, `busy_poll` and `systemd`: process tuning and service manager integration.
 """

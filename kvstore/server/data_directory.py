@@ -7,6 +7,8 @@ from kvstore.base.limits import Limits
 
 RESTORE_STAGING = "restore.incomplete"
 """The subdirectory of a data directory in which `snapshot restore` stages the new data."""
+CLUSTER_OF_ONE_STAGING = f"{RESTORE_STAGING}/cluster-of-one"
+"""Inside that, so that earlier releases also refuse to start on what an interruption leaves."""
 _ETCD_WAL_FILES = f"{'[0-9a-f]' * 16}-{'[0-9a-f]' * 16}.wal"
 
 
@@ -35,6 +37,8 @@ def unusable_because(data_dir: Path, wal_dir: Path) -> str:
             "changed. Use other directories, and import etcd's data with "
             "`kvstorectl snapshot restore`"
         )
+    if (data_dir / CLUSTER_OF_ONE_STAGING).exists() and not has_keyspace:
+        return f"make_cluster_of_one was interrupted in {data_dir}. Call it again"
     if (data_dir / RESTORE_STAGING).exists() and not has_keyspace:
         return (
             f"a restore into {data_dir} has not finished. Run `kvstorectl backup restore` or "

@@ -13,9 +13,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from kvstore.client import Client
+from kvstore.embed import make_cluster_of_one
 from kvstore.testing import KVSTORED, Cluster
 from kvstore.testing.waiting import wait_until
 from tests.compatibility.released import Release, released
+from tests.e2e.embed import processes
 from tests.support.clusters.process import MemberProcess, Place
 from tests.support.ports import free_ports
 
@@ -128,6 +130,39 @@ def check_embedded(release: Release) -> None:
                 write_through_all()
 
 
+def check_overlapping(release: Release) -> None:
+    """The member follows a deploy and its rollback, in which both versions have the node open."""
+    variables = [f"{name}={value}" for name, value in release.environment.items()]
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    clustered = {"address": address, "peers": address, "secret": secrets.token_hex(32)}
+    count = "result = node.client.within(120).counter('deploys').add()"
+    for options in ({}, clustered):
+        with (
+            tempfile.TemporaryDirectory(suffix=" with spaces") as directory,
+            processes.application(
+                inside=lambda words: ["env", *variables, release.python, *words[1:]]
+            ) as old,
+            processes.application() as new,
+        ):
+            data = Path(directory).resolve()
+            opening = processes.opening(data, **options)
+            assert old.run(opening + count) == 1
+            for number, leaving, coming in ((2, old, new), (4, new, old)):
+                before = processes.members_of(data)
+                assert coming.run(opening + count) == number
+                assert processes.members_of(data) == before
+                assert leaving.run("node.close()") is None
+                wait_until(
+                    lambda data=data, before=before: {*processes.members_of(data)} - {*before},
+                    timeout_s=_STEP_S,
+                    what="the member of the other version",
+                )
+                assert coming.run(count) == number + 1
+            assert old.run("node.close()") is None
+            make_cluster_of_one(data, address=None)
+            assert new.run(f"{processes.opening(data)}{count}; node.close()") == 6
+
+
 def check_upgraded_in_place(release: Release) -> None:
     """An application that has imported the release opens a node after `pip install --upgrade`."""
     application = """
@@ -151,6 +186,7 @@ if __name__ == "__main__":
         check_under_repair,
         check_waiting_for_peers,
         check_embedded,
+        check_overlapping,
         check_upgraded_in_place,
     ):
         check(chosen)

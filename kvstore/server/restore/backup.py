@@ -79,6 +79,8 @@ class Plan:
     is_standby: bool = False
     has_id_from_flags: bool = False
     """Whether the cluster ID ignores the snapshot, as etcdutl's does."""
+    has_every_write: bool = False
+    """Whether the source cannot have lost the renewal of a lease, so that TTLs need not restart."""
 
     @classmethod
     def of(  # noqa: PLR0913 - etcdutl's flags
@@ -388,7 +390,8 @@ def _adopt(txn: WriteTxn, plan: Plan) -> int:
         if not holds_times(key):
             txn.delete(Tree.MEMBERS, key)
     set_standby(txn, is_standby=plan.is_standby)
-    void_marks(txn, meta.applied(txn).index)
+    if not plan.has_every_write:
+        void_marks(txn, meta.applied(txn).index)
     end_epoch(txn)
     revision = keyspace_meta.get(txn, keyspace_meta.REVISION, FRESH_REVISION)
     if plan.revision_bump:

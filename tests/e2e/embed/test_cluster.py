@@ -6,12 +6,11 @@ import signal
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from kvstore.client import Client, Timing
+from kvstore.client import Client
 from kvstore.embed import (
     AddressInUse,
     AsyncNode,
@@ -23,9 +22,11 @@ from kvstore.embed import (
     UntrustedPeers,
     WrongDirectory,
     client_tls,
+    export_client_tls,
     generate_secret,
 )
 from kvstore.testing.waiting import wait_until, wait_until_async
+from tests.e2e.embed.hosts import PATIENT
 from tests.e2e.embed.processes import (
     application,
     data_files,
@@ -34,46 +35,10 @@ from tests.e2e.embed.processes import (
     supervisors_of,
     wait_until_nothing_runs,
 )
-from tests.support.ports import free_ports
 from tests.support.tls.files import MEMBER, TlsFiles
 from tests.support.tools.commands import ctl
 
 pytestmark = pytest.mark.slow
-
-PATIENT = Timing(timeout_s=60)
-
-
-class Hosts:
-    """Directories and addresses for nodes, which it closes in the end."""
-
-    def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self.directories = [folder / f"node{number}" for number in range(4)]
-        self.ports = free_ports(4)
-        self.addresses = [f"127.0.0.1:{port}" for port in self.ports]
-        self.secret = generate_secret()
-        self._stack = stack
-
-    def options(self, number: int, peers: int = 3, **others) -> dict:
-        """Return the options of a node whose peers are the first `peers` hosts."""
-        address, listed = self.addresses[number], self.addresses[:peers]
-        return {"address": address, "peers": listed, "secret": self.secret, "timeout": 120} | others
-
-    def open(self, number: int, peers: int = 3, **others) -> Node:
-        options = self.options(number, peers, **others)
-        return self._stack.enter_context(Node(self.directories[number], timing=PATIENT, **options))
-
-    def found(self, count: int = 3, **others) -> list[Node]:
-        with ThreadPoolExecutor(count) as pool:
-            return list(pool.map(lambda number: self.open(number, count, **others), range(count)))
-
-
-@pytest.fixture
-def hosts(tmp_path):
-    with ExitStack() as stack:
-        made = Hosts(tmp_path, stack)
-        yield made
-    for directory in made.directories:
-        wait_until_nothing_runs(directory)
 
 
 def voters(node: Node) -> set[str]:
@@ -127,8 +92,7 @@ def test_close_hands_over_leadership_and_a_node_without_a_quorum_says_for_whom_i
             hosts.open(0, timeout=0.5, secret=None)
         return all(address in str(raised.value) for address in hosts.addresses[1:3])
 
-    with application() as waiting:
-        waiting.send(opening(hosts.directories[0], **hosts.options(0, secret=None)))
+    with hosts.open(0, secret=None, wait=False):
         wait_until(names_the_others, what="the names of the other voters", timeout_s=120)
 
 
@@ -228,9 +192,12 @@ def test_a_secret_can_be_changed_and_gives_clients_no_way_into_the_peer_port(hos
         with Client(f"localhost:{port}", tls=tls, use_grpcio=use_grpcio, timing=PATIENT) as client:
             assert client.get("k").value == b"v"
     files = hosts.directories[0] / "embed"
-    pair = files / "client.pem", files / "client-key.pem"
-    flags = (f"--cacert={files / 'client-ca.pem'}", f"--cert={pair[0]}", f"--key={pair[1]}")
-    assert ctl(f"--endpoints=https://127.0.0.1:{port}", *flags, "get", "k") == "k\nv\n"
+    exported = files.parents[1] / "exported"
+    export_client_tls(hosts.secret, exported)
+    for ca in (files / "client-ca.pem", exported / "ca.pem"):
+        pair = ca.with_name("client.pem"), ca.with_name("client-key.pem")
+        flags = (f"--cacert={ca}", f"--cert={pair[0]}", f"--key={pair[1]}")
+        assert ctl(f"--endpoints=https://127.0.0.1:{port}", *flags, "get", "k") == "k\nv\n"
 
     def respond(port: int, ca: str, *, with_certificate: bool) -> bytes:
         context = ssl.create_default_context(cafile=files / ca)
@@ -280,7 +247,7 @@ def test_a_restore_with_the_wrong_scheme_is_refused(hosts, data):
     place = f"--initial-advertise-peer-urls=http://{address}"
     ctl("snapshot", "restore", snapshot, f"--data-dir={hosts.directories[0]}", place)
 
-    with pytest.raises(WrongDirectory, match=f"Restore with .*-urls=https://{address}"):
+    with pytest.raises(WrongDirectory, match=f"advertises https://{address}.*make_cluster_of_one"):
         hosts.open(0, peers=1)
 
 

@@ -1,6 +1,7 @@
 """The code of the embedding guide runs as it is printed, but for addresses and paths."""
 
 import os
+import signal
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -8,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.embed import Node
+from kvstore.client import prefix
+from kvstore.embed import Node, generate_secret
 from kvstore.testing.waiting import wait_until
-from tests.e2e.embed.processes import application, wait_until_nothing_runs
+from tests.e2e.embed.processes import application, opening, wait_until_nothing_runs
 from tests.support.clusters.etcd import etcd_tool
 from tests.support.ports import free_ports
 from tests.support.readme import ROOT, blocks
@@ -18,7 +20,7 @@ from tests.support.readme import ROOT, blocks
 pytestmark = pytest.mark.slow
 
 _BLOCKS = blocks(ROOT / "docs/guides/embedding.md")
-FIVE_LINES, WITH_ASYNCIO, WITH_BACKUP = (
+FIVE_LINES, WITH_ASYNCIO, SCHEDULED_JOBS, GROWING, WITH_BACKUP = (
     block.text for block in _BLOCKS if block.language == "python"
 )
 SECRET, KVSTORECTL, ETCDCTL = (block.text for block in _BLOCKS if block.language == "sh")
@@ -72,6 +74,34 @@ def test_a_lone_node_keeps_its_data_and_takes_a_backup_target(data, capfd):
         subprocess.run([sys.executable, "-c", code], cwd=data.parent, check=True)
     assert capfd.readouterr().out == "start number 1\nstart number 2\n"
     assert backups.is_dir()
+    code = f"secret = {generate_secret()!r}\n{GROWING}"
+    subprocess.run([sys.executable, "-c", code], cwd=data.parent, check=True)
+    assert (data / "embed" / "clustered").exists()
+
+
+def test_each_scheduled_report_is_stored_once_although_a_leader_freezes_in_its_job(data):
+    code = SCHEDULED_JOBS.replace("hour=3", 'second="*"').replace('"scheduler")', '"s", ttl=2)')
+    freezing = f"""
+import os, signal
+def build_report():
+    open({str(data / "frozen")!r}, "w").close()
+    signal.raise_signal(signal.SIGSTOP)
+    return "stale"
+"""
+    with Node(data) as node, application() as first, application() as second:
+        client = node.client
+        first.send(opening(data) + freezing + code)
+        wait_until((data / "frozen").exists, what="the first job", timeout_s=120)
+        missed = client.get("jobs/report").value
+        second.send(f"{opening(data)}build_report = lambda: 'fresh'\n{code}")
+        wait_until(lambda: client.range(prefix("reports/")).count >= 2, what="jobs", poll_s=0.2)
+
+        first.process.send_signal(signal.SIGCONT)
+        wait_until(lambda: client.range(prefix("s/")).count == 2, what="its campaign", poll_s=0.2)
+
+        reports = list(client.range(prefix("reports/")))
+        assert reports[0].key == b"reports/" + missed
+        assert {(report.value, report.version) for report in reports} == {(b"fresh", 1)}
 
 
 @pytest.mark.etcd

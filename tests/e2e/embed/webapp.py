@@ -14,6 +14,7 @@ from pathlib import Path
 
 from kvstore.client import Client
 from kvstore.testing.waiting import wait_until
+from tests.e2e.embed.releases import Release
 from tests.support.ports import free_ports
 from tests.support.readme import ROOT
 
@@ -35,7 +36,7 @@ SERVERS = {
         f"--timeout-worker-healthcheck={TIMEOUT_S}",
     ),
 }
-_NO_RESPONSE = (OSError, http.client.HTTPException)
+NO_RESPONSE = (OSError, http.client.HTTPException)
 
 
 class Replica:
@@ -49,7 +50,8 @@ class Replica:
         self.address = f"127.0.0.1:{peer_port}"
         self.workers = workers
         self._command = [word.replace("{port}", str(self.port)) for word in SERVERS[server]]
-        self._variables: dict[str, str] = {}
+        self.variables: dict[str, str] = {}
+        self.release: Release | None = None
         self._server: subprocess.Popen[bytes] | None = None
 
     def __repr__(self) -> str:
@@ -57,18 +59,19 @@ class Replica:
 
     def configure(self, peers: Sequence["Replica"], secret: str) -> None:
         addresses = ",".join(peer.address for peer in peers)
-        self._variables = {"APP_ADDRESS": self.address, "APP_PEERS": addresses}
-        self._variables["APP_SECRET"] = secret
+        self.variables |= {"APP_ADDRESS": self.address, "APP_PEERS": addresses}
+        self.variables["APP_SECRET"] = secret
 
     def _run(self, module: str, *arguments: str) -> subprocess.Popen[bytes]:
         path = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(EXAMPLE))))
         # gunicorn puts its control socket into the runtime directory.
         own = {"PYTHONPATH": path, "XDG_RUNTIME_DIR": str(self.directory), "APP_DATA": "data"}
+        command = [sys.executable, "-m", module, *arguments]
         with self.log.open("ab") as log:
             return subprocess.Popen(
-                [sys.executable, "-m", module, *arguments],
+                self.release.inside(command) if self.release else command,
                 cwd=self.directory,
-                env=os.environ | own | self._variables,
+                env=os.environ | own | self.variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -78,16 +81,26 @@ class Replica:
     def start(self) -> None:
         self._server = self._run(*self._command, f"--workers={self.workers}")
 
+    def replace_server(self, release: Release) -> None:
+        """Start another release's web server on the same port, and then stop the running one."""
+        former, self.release = self._server, release
+        self.start()
+        self.wait_until_serving()
+        former.terminate()
+        assert former.wait(TIMEOUT_S) == 0, self.log.read_text()
+
     def wait_until_serving(self, *, is_paused: bool = False) -> None:
         """Wait until each worker has responded with this configuration."""
         seen = set()
 
         def have_all_responded() -> bool:
             assert self._server.poll() is None, f"{self} has exited: {self.log.read_text()}"
-            with contextlib.suppress(*_NO_RESPONSE):
+            with contextlib.suppress(*NO_RESPONSE):
                 code, body = self.request("GET", "/")
                 assert code == 200, body
-                if (status := json.loads(body))["paused"] == is_paused:
+                status = json.loads(body)
+                is_current = self.release is None or self.release.runs(status["worker"])
+                if is_current and status["paused"] == is_paused:
                     seen.add(status["worker"])
             return len(seen) >= self.workers
 
@@ -168,7 +181,7 @@ class Customers:
                 code, body = replica.request("POST", "/orders", item)
             except ConnectionRefusedError:
                 continue
-            except _NO_RESPONSE:
+            except NO_RESPONSE:
                 code, body = 503, b""
             (self.acknowledged if code == 201 else self.unknown).append(item)
             if code not in {201, 503}:

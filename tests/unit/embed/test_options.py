@@ -104,6 +104,7 @@ def configured(directory: Path, **arguments):
 def test_compaction_and_defragmentation_are_on_unless_a_flag_says_otherwise(tmp_path):
     default = configured(tmp_path)
     assert default.auto_compaction.retention == 3600
+    assert default.auto_compaction.is_unattended
     assert default.auto_defragmentation_bytes > 0
     changed = configured(tmp_path, flags=["--auto-compaction-retention=0"])
     assert changed.auto_compaction.retention == 0
