@@ -1,6 +1,7 @@
 """Probe thresholds, HTTP redirects and pod IP allocation."""
 
 import asyncio
+import ssl
 
 import pytest
 from hypothesis import given
@@ -8,7 +9,14 @@ from hypothesis import strategies as st
 
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.kubelet import Addresses, AddressesExhausted
-from kvstore_kube.kubelet.pods.probes import ContainerHealth, NetworkProber, Probe, Tally, probe_of
+from kvstore_kube.kubelet.pods.probes import (
+    ContainerHealth,
+    NetworkProber,
+    Probe,
+    Tally,
+    http_status,
+    probe_of,
+)
 
 
 def probe(successes: int, failures: int) -> Probe:
@@ -127,3 +135,14 @@ async def test_an_exec_probe_expands_the_containers_variables():
     }
     prober = NetworkProber("127.0.0.1", container, echo)
     assert await prober.probe(probe_of(container, "livenessProbe")) == "ping 6379 $(date)"
+
+
+async def test_an_http_probe_loads_no_ca_certificates(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+        writer.close()
+
+    monkeypatch.delattr(ssl.SSLContext, "load_default_certs")
+    async with await asyncio.start_server(respond, "127.0.0.1", 0) as server:
+        assert await http_status({}, *server.sockets[0].getsockname()) == 204

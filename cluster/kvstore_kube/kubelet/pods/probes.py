@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Protocol
@@ -257,10 +256,7 @@ async def http_status(action: JsonObject, host: str, port: int) -> int:
         string_at(header, "name"): string_at(header, "value")
         for header in list_at(action, "httpHeaders")
     }
-    context = ssl.create_default_context()
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    connector = aiohttp.TCPConnector(ssl=context)
+    connector = aiohttp.TCPConnector(ssl=False)  # TLS without verification, so no trust store
     url = f"{scheme}://{host}:{port}{path if path.startswith('/') else '/' + path}"
     async with aiohttp.ClientSession(
         connector=connector, headers={"User-Agent": f"kube-probe/{release.current()}"}
