@@ -32,6 +32,12 @@ CORRECTED: Mapping[str, str] = {
         "and is '300ms' now": "that adds log lines at a limited rate; a given value acts as before"
         for prefix in ("", "experimental-")
     },
+    **{
+        f"python: {package}.informer.{client}.patch: 'kind' was something unless given, "
+        "and is None now": "it is still strategic; a merge patch follows only where that got 415"
+        for package in ("cluster", "kvstore_kube")
+        for client in ("Api", "http_api.HttpApi")
+    },
     "commands: kvstore tls init --name: it was 'member' unless given, and is '' now": (
         "it still is, but for a certificate that is there and has another"
     ),

@@ -1,10 +1,11 @@
 """The programs in examples/ run as their README says, and README.md shows their code and output.
 
-These start processes but are not marked `slow`: they are the project's main uses, so every run of
+Most start processes but are not marked `slow`: they are the project's main uses, so every run of
 the tests includes them.
 """
 
 import os
+import runpy
 import select
 import shutil
 import signal
@@ -16,7 +17,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+import yaml
 
+from kvstore_kube.informer import resource
 from kvstore_kube.informer.api import PatchKind, Ref
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.informer.http_api import HttpApi
@@ -37,9 +40,13 @@ class LocalCluster(NamedTuple):
 
 
 @contextmanager
-def running(*command: Path | str, cwd: Path) -> Iterator[subprocess.Popen[bytes]]:
+def running(
+    *command: Path | str, cwd: Path, stderr: int | None = None
+) -> Iterator[subprocess.Popen[bytes]]:
     """Run a program in the background, and check that Ctrl-C ends it without an error."""
-    with subprocess.Popen(command, cwd=cwd, stdout=subprocess.PIPE, bufsize=0) as process:
+    with subprocess.Popen(
+        command, cwd=cwd, stdout=subprocess.PIPE, stderr=stderr, bufsize=0
+    ) as process:
         try:
             yield process
         finally:
@@ -76,7 +83,7 @@ def shown_output(document: Path, command: str) -> list[str]:
 
 def run_pytest(name: str, directory: Path, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run an example with a fixed seed, in a copy, so that it leaves nothing in the checkout."""
-    for file in (name, "pytest.ini"):
+    for file in (name, "pytest.ini", "controller.py"):
         shutil.copy(EXAMPLES / file, directory)
     inherited = {
         key: value
@@ -125,7 +132,7 @@ async def test_the_controller_keeps_a_config_map_for_a_greeting(
         with running(sys.executable, EXAMPLES / "controller.py", cwd=root) as controller:
             assert [next_line(controller)] == shown
 
-            await api.patch(greeting, {"spec": {"who": "Ann"}}, kind=PatchKind.MERGE)
+            await api.patch(greeting, {"spec": {"who": "Ann"}})
             assert next_line(controller) == "updated default/hello: Hello, Ann!"
 
             await api.delete(config_map)
@@ -136,6 +143,44 @@ async def test_the_controller_keeps_a_config_map_for_a_greeting(
             await api.patch(config_map, foreign, kind=PatchKind.MERGE)
             assert next_line(controller).startswith("skipped default/hello")
             assert (await api.get(config_map))["data"] == {"text": "mine"}
+
+
+@pytest.mark.slow
+async def test_replicas_of_the_controller_take_turns_with_the_rights_of_its_manifest(
+    local_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    admin = local_cluster.directory / ".kvstore/local/kube/kubeconfig"
+    config = yaml.safe_load(admin.read_text())
+    config["users"][0]["user"]["as"] = "system:serviceaccount:team:greetings"
+    config["contexts"][0]["context"]["namespace"] = "team"
+    (tmp_path / "config").write_text(yaml.safe_dump(config))
+    command = sys.executable, EXAMPLES / "controller.py", "config", "--leader-elect"
+    async with HttpApi(from_kubeconfig(admin), field_manager="test") as api:
+        await runpy.run_path(str(EXAMPLES / "controller.py"))["install"](api, "default")
+        await api.create(resource("v1", "namespaces"), {"metadata": {"name": "team"}})
+        for obj in yaml.safe_load_all((EXAMPLES / "controller.yaml").read_text()):
+            obj["metadata"]["namespace"] = "team"
+            await api.create(resource(obj["apiVersion"], f"{obj['kind'].lower()}s"), obj)
+        greeting = {"metadata": {"namespace": "team", "name": "a"}, "spec": {"who": "Ann"}}
+        await api.create(GREETINGS, greeting)
+        with running(*command, cwd=tmp_path) as first:
+            assert next_line(first) == "created team/a: Hello, Ann!"
+            with running(*command, cwd=tmp_path, stderr=subprocess.STDOUT) as second:
+                first.terminate()
+                assert first.wait(TIMEOUT_S) == 0
+                assert next_line(second) == "INFO became leader of team/greetings"
+
+                await api.patch(Ref(CONFIG_MAPS, "team", "a"), {"immutable": True})
+                await api.patch(Ref(GREETINGS, "team", "a"), {"spec": {"who": "Bob"}})
+                warning = next_line(second)
+                assert warning.startswith("WARNING greetings: reconcile of team/a failed")
+                assert "immutable" in warning
+
+
+@pytest.mark.slow
+def test_the_controllers_own_test_passes(tmp_path: Path) -> None:
+    done = run_pytest("test_controller.py", tmp_path)
+    assert done.returncode == pytest.ExitCode.OK, done.stdout + done.stderr
 
 
 def test_the_search_finds_the_bug_and_prints_what_the_readme_shows(tmp_path: Path) -> None:

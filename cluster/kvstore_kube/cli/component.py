@@ -15,6 +15,7 @@ from kvstore_kube.cli.logs import log_to_standard_error
 from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.connection import BadKubeconfig, Connection, from_kubeconfig, from_pod
+from kvstore_kube.informer.credential_plugin import CredentialPluginFailed
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.informers import SharedInformers
@@ -60,13 +61,15 @@ def run_component(
 ) -> None:
     """Run `work` until SIGINT or SIGTERM. Exit with status 1 if leadership is lost."""
     log_to_standard_error()
-    is_lost = False
+    problem = ""
     try:
         asyncio.run(_run(name, where, work, fields or {}, host))
     except* LeadershipLost:
-        is_lost = True
-    if is_lost:  # `except*` would wrap an exception raised inside it in a group
-        raise SystemExit(f"{name}: the lease was lost")
+        problem = "the lease was lost"
+    except* CredentialPluginFailed as failures:
+        problem = str(failures.exceptions[0])
+    if problem:  # `except*` would wrap an exception raised inside it in a group
+        raise SystemExit(f"{name}: {problem}")
 
 
 async def _run(name: str, where: Connection, work: Work, fields: dict[str, str], host: str) -> None:

@@ -1,6 +1,5 @@
 """`kvstore kube faults` and `kvstore kube report`: control an API server during tests."""
 
-import http.client
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -34,7 +33,7 @@ def _connected(control: type[Control], kubeconfig: Path) -> Iterator[Control]:
         yield control(lambda: from_kubeconfig(kubeconfig), wait_s=_WAIT_S)
     except (ControlFailed, BadKubeconfig) as error:
         raise click.ClickException(str(error)) from error
-    except (OSError, http.client.HTTPException) as error:
+    except OSError as error:
         raise click.ClickException(f"cannot reach the server of {kubeconfig}: {error}") from error
 
 

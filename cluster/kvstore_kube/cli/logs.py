@@ -12,9 +12,15 @@ class LineWithFields(logging.Formatter):
         super().__init__("%(asctime)s %(levelname)s %(name)s %(message)s")
 
     def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - the library's name
-        """Return the line without a traceback: the message, then the fields of `extra`."""
-        fields = (f"{name}={_quoted(str(value))}" for name, value in fields_of(record).items())
-        return " ".join((super().formatMessage(record), *fields))
+        """Return the line without a traceback: the message, then what `extra` adds to it."""
+        said = {str(argument) for argument in record.args or ()}
+        fields = (
+            f"{name}={_quoted(str(value))}"
+            for name, value in fields_of(record).items()
+            if str(value) not in said
+        )
+        line = super().formatMessage(record).replace("\n", r"\n").replace("\r", r"\r")
+        return " ".join((line, *fields))
 
 
 def log_to_standard_error() -> None:

@@ -2,6 +2,7 @@
 
     api                the interface to an API server, which `http_api` implements
     connection         reads a kubeconfig or the in-cluster configuration
+    transport          sends requests as a connection says, and runs its `credential_plugin`
     resources          the built-in resources; `discovery` lists those that a server has
     reflector          lists and watches a resource to keep a `Store` in sync
     store              the local cache, with indexes
@@ -23,24 +24,83 @@ Invariants:
 - A store never goes back in time: every relist is a consistent read.
 """
 
-from kvstore_kube.informer.api import Api, ObjectList, PatchKind, WatchEvent, WatchEventType
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from kvstore_kube.informer.api import (
+    Api,
+    ApiError,
+    DeleteOptions,
+    ObjectList,
+    PatchKind,
+    Ref,
+    Unreachable,
+    WatchEvent,
+    WatchEventType,
+    is_already_exists,
+    is_conflict,
+    is_not_found,
+)
+from kvstore_kube.informer.connection import BadKubeconfig, Connection, from_kubeconfig, from_pod
 from kvstore_kube.informer.controller import Controller, run_controllers
+from kvstore_kube.informer.credential_plugin import CredentialPluginFailed
 from kvstore_kube.informer.informers import Informers, SharedInformers
+from kvstore_kube.informer.leader_election import Candidate, ElectionTimes, LeadershipLost, lead
 from kvstore_kube.informer.store import Change, Store, key_of
 from kvstore_kube.informer.work_queue import WorkQueue
+from kvstore_kube.kube_api.built_in import resource
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.resource import Resource
+
+if TYPE_CHECKING:
+    from kvstore_kube.informer.http_api import HttpApi
 
 __all__ = [
     "Api",
+    "ApiError",
+    "BadKubeconfig",
+    "Candidate",
     "Change",
+    "Connection",
     "Controller",
+    "CredentialPluginFailed",
+    "DeleteOptions",
+    "ElectionTimes",
+    "HttpApi",
     "Informers",
+    "JsonObject",
+    "LeadershipLost",
     "ObjectList",
     "PatchKind",
+    "Ref",
+    "Resource",
     "SharedInformers",
     "Store",
+    "Unreachable",
     "WatchEvent",
     "WatchEventType",
     "WorkQueue",
+    "from_kubeconfig",
+    "from_pod",
+    "is_already_exists",
+    "is_conflict",
+    "is_not_found",
     "key_of",
+    "lead",
+    "list_at",
+    "object_at",
+    "resource",
     "run_controllers",
+    "string_at",
 ]
+
+
+def __getattr__(name: str) -> object:
+    """Import `HttpApi` when it is first used: aiohttp is slow to load, and fixtures need none."""
+    if name != "HttpApi":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return import_module(f"{__name__}.http_api").HttpApi
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})

@@ -115,9 +115,15 @@ class Api(Protocol):
         ...
 
     def watch(
-        self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""
+        self,
+        resource: Resource,
+        *,
+        resource_version: str,
+        labels: str = "",
+        fields: str = "",
+        namespace: str = "",
     ) -> AsyncIterator[WatchEvent]:
-        """Yield changes after `resource_version` in all namespaces, until the watch is closed."""
+        """Yield changes after `resource_version` until the watch is closed; see `list`."""
         ...
 
     async def create(self, resource: Resource, body: JsonObject) -> JsonObject:
@@ -139,10 +145,10 @@ class Api(Protocol):
         ref: Ref,
         patch: JsonValue,
         *,
-        kind: PatchKind = PatchKind.STRATEGIC,
+        kind: PatchKind | None = None,
         subresource: str = "",
     ) -> JsonObject:
-        """Patch an object, and return the result."""
+        """Return the patched object. The default is strategic, or a merge patch if it is custom."""
         ...
 
     async def delete(self, ref: Ref, options: DeleteOptions = ANYHOW) -> None:

@@ -5,9 +5,9 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
-from kvstore.base.clock import Clock
+from kvstore.base.clock import Clock, SystemClock
 from kvstore_kube.informer.api import ApiError, Unreachable, is_conflict
-from kvstore_kube.informer.informers import Informers
+from kvstore_kube.informer.informers import Informers, SharedInformers
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.informer.work_queue import WorkQueue
 from kvstore_kube.kube_api.resource import Resource
@@ -25,8 +25,8 @@ class Controller(ABC):
     name: str = ""
     workers: int = 2
 
-    def __init__(self, clock: Clock) -> None:
-        self.clock = clock
+    def __init__(self, clock: Clock | None = None) -> None:
+        self.clock = clock or SystemClock()
         self.queue = WorkQueue()
         self._wake = asyncio.Event()
 
@@ -57,7 +57,7 @@ class Controller(ABC):
             self.queue.forget(key)
         else:
             if not (isinstance(error, ApiError) and is_conflict(error)):
-                _log(self.name, key, error)
+                _log(self.name or type(self).__name__, key, error)
             self.queue.retry(key, self.clock.monotonic())
         self.queue.done(key)
         self._wake.set()
@@ -94,13 +94,24 @@ class Controller(ABC):
             return
 
 
-async def run_controllers(controllers: Iterable[Controller]) -> None:
-    """Run controllers until cancelled. Their informers must have synced."""
+async def run_controllers(
+    controllers: Iterable[Controller], *, informers: SharedInformers | None = None
+) -> None:
+    """Run controllers until cancelled.
+
+    `informers` are run too, and sync first. Without them, that is the caller's task.
+    """
     async with asyncio.TaskGroup() as tasks:
+        if informers is not None:
+            tasks.create_task(informers.run())
+            await informers.synced()
         for controller in controllers:
             tasks.create_task(controller.run())
 
 
 def _log(name: str, key: str, error: Exception) -> None:
     extra = {"controller": name, "key": key, "error": str(error)}
-    logger.warning("reconcile failed and will be retried", extra=extra)
+    cause = error if isinstance(error, ApiError | Unreachable) else repr(error)
+    logger.warning(
+        "%s: reconcile of %s failed and will be retried: %s", name, key, cause, extra=extra
+    )

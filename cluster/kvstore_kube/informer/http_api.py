@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
+from http import HTTPStatus
 from types import TracebackType
 from typing import Self
 from urllib.parse import quote
@@ -22,6 +23,7 @@ from kvstore_kube.informer.api import (
     ref_to,
 )
 from kvstore_kube.informer.connection import Connection
+from kvstore_kube.informer.transport import Transport, described
 from kvstore_kube.kube_api.accessors import namespace_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
@@ -48,18 +50,23 @@ class HttpApi:
     """A client of one API server. Use it with `async with`, which closes its connections.
 
     `field_manager` is recorded in managedFields as the owner of the fields that this client
-    changes.
+    changes. Entering runs a kubeconfig's `exec` program, and may raise `CredentialPluginFailed`.
     """
 
     def __init__(self, connection: Connection, *, field_manager: str) -> None:
         self._connection = connection
+        self._transport = Transport(connection)
         self._manager = field_manager
+        self._patch_kinds: dict[tuple[str, str], PatchKind] = {}
+        """By group and plural, for the resources that have refused a strategic patch."""
         self._requests: aiohttp.ClientSession | None = None
         self._watches: aiohttp.ClientSession | None = None
         self._leases: aiohttp.ClientSession | None = None
         """A separate pool for leases, so that a renewal never queues behind other requests."""
 
     async def __aenter__(self) -> Self:
+        self._transport = Transport(self._connection)  # its lock belongs to one event loop
+        await self._transport.credential()
         self._requests = self._session(_REQUESTS_MAX)
         self._watches = self._session(0)
         self._leases = self._session(_REQUESTS_MAX)
@@ -67,14 +74,11 @@ class HttpApi:
 
     def _session(self, connections_max: int) -> aiohttp.ClientSession:
         """Return a session with its own connections; 0: without a limit."""
-        where = self._connection
         return aiohttp.ClientSession(
-            connector=aiohttp.UnixConnector(where.socket_path, limit=connections_max)
-            if where.socket_path
-            else aiohttp.TCPConnector(limit=connections_max, ssl=where.tls or True),
+            connector=self._transport.connector(connections_max),
             timeout=aiohttp.ClientTimeout(total=_REQUEST_TIMEOUT_S),
             read_bufsize=_LINE_BYTES_MAX,
-            headers={"User-Agent": self._manager},
+            headers={"User-Agent": self._manager, "Accept": "application/json"},
         )
 
     async def __aexit__(
@@ -107,7 +111,13 @@ class HttpApi:
         return ObjectList(items, string_at(response, "metadata", "resourceVersion"))
 
     async def watch(
-        self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""
+        self,
+        resource: Resource,
+        *,
+        resource_version: str,
+        labels: str = "",
+        fields: str = "",
+        namespace: str = "",
     ) -> AsyncIterator[WatchEvent]:
         """Yield changes after `resource_version`, until the server closes the watch."""
         query = _without_empty(
@@ -120,15 +130,20 @@ class HttpApi:
         )
         timeout = aiohttp.ClientTimeout(total=None, sock_read=_WATCH_TIMEOUT_S + 30)
         try:
-            async with _opened(self._watches).get(
-                self._url(path_of(resource)), params=query, headers=self._headers(), timeout=timeout
+            async with self._transport.request(
+                _opened(self._watches),
+                "GET",
+                path_of(resource, namespace),
+                {},
+                params=query,
+                timeout=timeout,
             ) as response:
                 if response.status >= 400:  # noqa: PLR2004 - HTTP
                     raise _error(response.status, await response.read())
                 async for line in response.content:
                     yield _event(line)
         except (aiohttp.ClientError, TimeoutError, ValueError) as error:
-            raise Unreachable(f"watch of {resource.plural}: {error!r}") from error
+            raise Unreachable(f"watch of {resource.plural}: {described(error)}") from error
 
     async def create(self, resource: Resource, body: JsonObject) -> JsonObject:
         """Create an object in its `metadata.namespace`."""
@@ -151,12 +166,20 @@ class HttpApi:
         ref: Ref,
         patch: JsonValue,
         *,
-        kind: PatchKind = PatchKind.STRATEGIC,
+        kind: PatchKind | None = None,
         subresource: str = "",
     ) -> JsonObject:
-        """Patch an object."""
-        path = path_of(*ref, subresource)
-        return await self._call("PATCH", path, self._owned(), patch, media_type=kind.value)
+        """Patch an object: by default strategically, or with a merge patch if it is custom."""
+        path, place = path_of(*ref, subresource), (ref.resource.group, ref.resource.plural)
+        chosen = kind or self._patch_kinds.get(place, PatchKind.STRATEGIC)
+        try:
+            return await self._call("PATCH", path, self._owned(), patch, media_type=chosen.value)
+        except ApiError as error:
+            # Only the server knows: a `Resource` looks the same for a CRD and an aggregated API.
+            if kind is not None or error.code != HTTPStatus.UNSUPPORTED_MEDIA_TYPE:
+                raise
+        self._patch_kinds[place] = PatchKind.MERGE
+        return await self.patch(ref, patch, kind=PatchKind.MERGE, subresource=subresource)
 
     async def delete(self, ref: Ref, options: DeleteOptions = ANYHOW) -> None:
         """Delete an object."""
@@ -190,16 +213,17 @@ class HttpApi:
     ) -> JsonObject:
         session = _opened(self._leases if path.startswith(_LEASES) else self._requests)
         try:
-            async with session.request(
+            async with self._transport.request(
+                session,
                 method,
-                self._url(path),
+                path,
+                {"Content-Type": media_type},
                 params=query,
                 data=None if body is None else _encode(body),
-                headers=self._headers() | {"Content-Type": media_type},
             ) as response:
                 content = await response.read()
         except (aiohttp.ClientError, TimeoutError) as error:
-            raise Unreachable(f"{method} {path}: {error!r}") from error
+            raise Unreachable(f"{method} {path}: {described(error)}") from error
         if response.status >= 400:  # noqa: PLR2004 - HTTP
             raise _error(response.status, content)
         try:
@@ -207,15 +231,6 @@ class HttpApi:
         except msgspec.DecodeError as error:
             raise Unreachable(f"{method} {path}: the response is not JSON") from error
         return decoded if isinstance(decoded, dict) else {}
-
-    def _url(self, path: str) -> str:
-        return self._connection.server + path
-
-    def _headers(self) -> dict[str, str]:
-        headers = {"Accept": "application/json"}
-        if authorization := self._connection.authorization():
-            headers["Authorization"] = authorization
-        return headers
 
     def _owned(self) -> dict[str, str]:
         return {"fieldManager": self._manager}

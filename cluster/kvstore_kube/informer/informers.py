@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from kvstore.base.entropy import Entropy
+from kvstore.base.entropy import Entropy, SystemEntropy
 from kvstore_kube.informer.api import Api
 from kvstore_kube.informer.reflector import Reflector
 from kvstore_kube.informer.store import Change, Store
@@ -43,11 +43,20 @@ class SharedInformers:
     """Informers backed by an API server. All subscriptions must be made before `run`.
 
     `fields` maps plural resource names to field selectors: `{"pods": "spec.nodeName=n1"}`.
+    `namespace` limits the namespaced resources to it, so that a Role there is enough.
     """
 
-    def __init__(self, api: Api, entropy: Entropy, *, fields: dict[str, str] | None = None) -> None:
+    def __init__(
+        self,
+        api: Api,
+        entropy: Entropy | None = None,
+        *,
+        fields: dict[str, str] | None = None,
+        namespace: str = "",
+    ) -> None:
         self._api = api
-        self._entropy = entropy
+        self._entropy = entropy or SystemEntropy()
+        self._namespace = namespace
         self._fields = fields or {}
         self._shared: dict[tuple[str, str], _Shared] = {}
         self._reflectors: list[Reflector] = []
@@ -77,6 +86,7 @@ class SharedInformers:
                 shared.notify,
                 self._entropy,
                 fields=self._fields.get(shared.resource.plural, ""),
+                namespace=self._namespace if shared.resource.is_namespaced else "",
             )
             for shared in self._shared.values()
         ]

@@ -8,16 +8,20 @@ start. If the holder's process is known to have exited, the lease is free immedi
 
 import asyncio
 import logging
+import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from typing import Self
 
-from kvstore.base.clock import Clock
+from kvstore.base.clock import Clock, SystemClock
+from kvstore.base.entropy import SystemEntropy
 from kvstore_kube.informer.api import (
     Api,
     ApiError,
     Ignoring,
     Ref,
     Unreachable,
+    is_already_exists,
     is_conflict,
     is_not_found,
 )
@@ -96,6 +100,12 @@ class Candidate:
     has_ended: Callable[[str], bool] = lambda _identity: False
     """Returns whether the process with the given identity has definitely exited."""
 
+    @classmethod
+    def of(cls, api: Api, lease_name: str, *, namespace: str) -> Self:
+        """Return a candidate with a new identity, which begins with the host's or pod's name."""
+        identity = f"{socket.gethostname()}_{SystemEntropy().bits(64):016x}"
+        return cls(api, SystemClock(), identity, lease_name, namespace)
+
     @property
     def ref(self) -> Ref:
         """The reference to the Lease object."""
@@ -113,7 +123,7 @@ async def lead(candidate: Candidate, work: Callable[[], Awaitable[None]]) -> Non
     while not await _try_once(candidate, election):
         await asyncio.sleep(candidate.times.retry_s)
         sent_at = candidate.clock.monotonic()
-    logger.info("became leader", extra={"lease": candidate.lease_name})
+    logger.info("became leader of %s/%s", candidate.namespace, candidate.lease_name)
     is_lost = False
     try:
         async with asyncio.TaskGroup() as tasks:
@@ -126,7 +136,7 @@ async def lead(candidate: Candidate, work: Callable[[], Awaitable[None]]) -> Non
         if not is_lost:
             await _release(candidate)
     if is_lost:  # `except*` would wrap an exception raised inside it in a group
-        raise LeadershipLost(candidate.lease_name)
+        raise LeadershipLost(f"the lease {candidate.lease_name} could not be renewed in time")
 
 
 async def _do(work: Callable[[], Awaitable[None]]) -> None:
@@ -154,7 +164,9 @@ async def _try_once(candidate: Candidate, election: Election) -> bool:
     try:
         return await _write(candidate, election)
     except (ApiError, Unreachable) as error:
-        logger.info("lease not written", extra={"lease": candidate.lease_name, "why": str(error)})
+        is_race = isinstance(error, ApiError) and (is_conflict(error) or is_already_exists(error))
+        level = logging.INFO if is_race else logging.WARNING
+        logger.log(level, "lease %s not written: %s", candidate.lease_name, error)
         return False
 
 
@@ -197,7 +209,7 @@ async def _release(candidate: Candidate) -> None:
             while not await _try_release(candidate):
                 pass  # conflict with our own last renewal: retry
     except (ApiError, Unreachable, TimeoutError) as error:
-        logger.info("lease not released", extra={"why": str(error)})
+        logger.info("lease %s not released: %s", candidate.lease_name, error)
 
 
 async def _try_release(candidate: Candidate) -> bool:

@@ -57,12 +57,14 @@ class Reflector:
         entropy: Entropy,
         *,
         fields: str = "",
+        namespace: str = "",
     ) -> None:
         self._api = api
         self._resource = resource
         self._store = store
         self._notify = notify
-        self._fields = fields
+        # An `Api` that was written for an earlier release takes no namespace in `watch`.
+        self._selection = {"fields": fields} | ({"namespace": namespace} if namespace else {})
         self._backoff = Backoff(entropy, first_s=_FIRST_DELAY_S, max_s=_DELAY_MAX_S)
         self._resource_version = ""
         self.synced = asyncio.Event()
@@ -85,7 +87,7 @@ class Reflector:
 
     async def _relist(self) -> None:
         """Replace the store's contents with a fresh list, and report the differences as changes."""
-        listed = await self._api.list(self._resource, fields=self._fields)
+        listed = await self._api.list(self._resource, **self._selection)
         changes = self._store.replace(listed.items)
         self._resource_version = listed.resource_version
         self._notify(changes)
@@ -94,9 +96,7 @@ class Reflector:
     async def _follow(self) -> bool:
         """Apply events until the server closes the watch; return whether there were any."""
         events = self._api.watch(
-            self._resource,
-            resource_version=self._resource_version,
-            fields=self._fields,
+            self._resource, resource_version=self._resource_version, **self._selection
         )
         has_events = False
         async for event in events:
@@ -119,7 +119,9 @@ class Reflector:
     async def _wait(self, error: Exception) -> None:
         delay_s = self._backoff.next_delay_s()
         logger.warning(
-            "list or watch failed",
+            "list or watch of %s failed: %s",
+            self._resource.plural,
+            error,
             extra={"resource": self._resource.plural, "error": str(error), "retry_s": delay_s},
         )
         await asyncio.sleep(delay_s)

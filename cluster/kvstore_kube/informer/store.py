@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from kvstore_kube.kube_api.accessors import name_of, namespace_of
-from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kube_api.objects import JsonObject
 
 IndexFunction = Callable[[JsonObject], Iterable[str]]
 """Returns the index values of an object."""
@@ -102,7 +102,8 @@ class Store:
         missing = sorted(self._objects.keys() - wanted.keys())
         gone = [change for key in missing if (change := self.remove(key))]
         changes = [self.put(value) for value in wanted.values()]
-        return gone + [change for change in changes if _differs(change)]
+        # Not by resourceVersion, which a restored cluster may use again.
+        return gone + [change for change in changes if change.old != change.new]
 
     def _unindex(self, key: str, value: JsonObject) -> None:
         for name, function in self._functions.items():
@@ -112,8 +113,3 @@ class Store:
                 keys.discard(key)
                 if not keys:
                     del index[entry]
-
-
-def _differs(change: Change) -> bool:
-    path = ("metadata", "resourceVersion")
-    return change.old is None or string_at(change.old, *path) != string_at(change.object, *path)

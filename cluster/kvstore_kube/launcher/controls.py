@@ -1,15 +1,17 @@
 """A blocking client for an API server's faults and report, for tests and the command line."""
 
+import asyncio
 import builtins
-import http.client
+import http
 import json
 import time
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode
 
 from kvstore_kube.informer.connection import Connection
+from kvstore_kube.informer.credential_plugin import CredentialPluginFailed
 
 _TIMEOUT_S = 30.0
 _RETRY_S = 0.05
@@ -27,45 +29,53 @@ class _Control:
         self._connection = connection
         self._wait_s = wait_s
 
-    def _connect(self, connection: http.client.HTTPConnection) -> None:
-        deadline = time.monotonic() + self._wait_s
-        while True:
-            try:
-                return connection.connect()
-            except ConnectionRefusedError:
-                if time.monotonic() >= deadline:
-                    raise
-                time.sleep(_RETRY_S)
+    async def _exchange(self, method: str, path: str, body: object) -> tuple[int, str]:
+        import aiohttp  # slow to import, and most tests have no faults or report
+
+        from kvstore_kube.informer.transport import Transport, described
+
+        transport, deadline = Transport(self._connection()), time.monotonic() + self._wait_s
+        headers = {"Content-Type": "application/json", "User-Agent": "kvstore"}
+        timeout = aiohttp.ClientTimeout(total=_TIMEOUT_S)
+        async with aiohttp.ClientSession(
+            connector=transport.connector(1), timeout=timeout
+        ) as session:
+            while True:
+                try:
+                    async with transport.request(
+                        session, method, path, headers, json=body
+                    ) as response:
+                        return response.status, (await response.read()).decode(errors="replace")
+                except aiohttp.ClientConnectorError as error:
+                    cause = error.__cause__ or error
+                    if (
+                        not isinstance(cause, ConnectionRefusedError)
+                        or time.monotonic() >= deadline
+                    ):
+                        raise cause from None
+                except aiohttp.ClientError as error:
+                    raise ConnectionError(described(error)) from error
+                except CredentialPluginFailed as error:
+                    raise ControlFailed(str(error)) from error
+                await asyncio.sleep(_RETRY_S)
 
     def _send(self, method: str, suffix: str = "", body: object = None) -> str:
         """Return the body of the response.
 
         Raises:
             ControlFailed: the response is an error.
-            OSError, http.client.HTTPException: there is none.
+            OSError: there is none.
         """
-        where = self._connection()
-        url = urlsplit(where.server)
-        headers = {"Content-Type": "application/json", "User-Agent": "kvstore"}
-        if authorization := where.authorization():
-            headers["Authorization"] = authorization
-        with closing(
-            http.client.HTTPSConnection(url.netloc, timeout=_TIMEOUT_S, context=where.tls)
-            if url.scheme == "https"
-            else http.client.HTTPConnection(url.netloc, timeout=_TIMEOUT_S)
-        ) as connection:
-            self._connect(connection)
-            sent = None if body is None else json.dumps(body)
-            connection.request(method, f"{url.path}/kvstore/{self.feature}{suffix}", sent, headers)
-            response = connection.getresponse()
-            text = response.read().decode(errors="replace")
-        if response.status < http.HTTPStatus.BAD_REQUEST:
+        exchange = self._exchange(method, f"/kvstore/{self.feature}{suffix}", body)
+        with ThreadPoolExecutor(1) as thread:  # the caller's may have a running event loop
+            status, text = thread.submit(asyncio.run, exchange).result()
+        if status < http.HTTPStatus.BAD_REQUEST:
             return text
         try:
             message = json.loads(text)["message"]
         except (ValueError, KeyError, TypeError):
-            message = f"{response.status} {text.strip()[:200]}"
-        if response.status == http.HTTPStatus.NOT_FOUND and not suffix.startswith("/"):
+            message = f"{status} {text.strip()[:200]}"
+        if status == http.HTTPStatus.NOT_FOUND and not suffix.startswith("/"):
             message = (
                 f"the API server was started without --{self.feature}"
                 f" (for envtest, KVSTORE_KUBE_{self.feature.upper()}=1;"

@@ -155,7 +155,7 @@ class FakeApi:
         ref: Ref,
         patch: Any,
         *,
-        kind: PatchKind = PatchKind.STRATEGIC,
+        kind: PatchKind | None = None,
         subresource: str = "",
     ) -> JsonObject:
         is_lost = self._meet_fault("patch", ref.resource)
@@ -164,7 +164,7 @@ class FakeApi:
             new = patches.json_patch(old, patch)
         else:
             self._check_version(ref, old, patch)
-            if kind is PatchKind.STRATEGIC:
+            if kind in (None, PatchKind.STRATEGIC):
                 new = strategic_merge_patch(old, patch, definition(ref.resource.definition))
             else:
                 new = patches.merge_patch(old, patch)

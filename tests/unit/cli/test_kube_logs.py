@@ -25,3 +25,8 @@ def test_fields_follow_the_message(value: object, printed: str) -> None:
     assert (
         LineWithFields().format(record).endswith(f"WARNING kubelet a pod failed reason={printed}")
     )
+
+
+def test_a_field_in_the_message_is_not_repeated_and_forges_no_line() -> None:
+    record = logging.makeLogRecord({"msg": "failed: %s", "args": ("a\nb",), "why": "a\nb", "n": 1})
+    assert LineWithFields().format(record).endswith(r"failed: a\nb n=1")

@@ -54,3 +54,9 @@ def test_replace_reports_added_changed_and_removed_objects() -> None:
         for change in changes
     }
     assert received == {"changed": (True, True), "gone": (True, False), "new": (False, True)}
+
+
+def test_replace_reports_other_content_under_a_version_that_a_restore_has_reused() -> None:
+    store, restored = Store(), thing("a", 1) | {"data": "other"}
+    store.replace([thing("a", 1)])
+    assert [change.new for change in store.replace([restored])] == [restored]
