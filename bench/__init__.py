@@ -17,6 +17,7 @@ SCRIPTS = {
     "simulation": ("library.simulation", "Measure a simulated test's seeds per CPU-second."),
     "kubernetes": ("kubernetes.api_server", "Compare the API server with kube-apiserver."),
     "kubernetes-growth": ("kubernetes.growth", "Measure a large Kubernetes cluster."),
+    "kubernetes-lists": ("kubernetes.lists", "Compare the cost of listing custom objects."),
     "control-plane": ("kubernetes.control_plane", "Compare controllers with upstream's."),
     "envtest": ("kubernetes.envtest", "Measure what a controller's tests wait for."),
     "containers": ("kubernetes.containers", "Measure the time to a page from a pod. Needs root."),

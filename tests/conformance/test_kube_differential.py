@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.kube_differential import comparison, excerpt, runs, steps
+from tests.conformance.kube_differential import comparison, excerpt, runs, steps, store_faults
 from tests.conformance.kube_differential.steps import Outcome
+from tests.support.clusters.process import KVSTORED
+from tests.support.features import needs_loopback_range
 
 
 @pytest.mark.slow
@@ -24,6 +26,12 @@ def test_generated_requests_get_the_verdicts_objects_and_causes_of_a_real_server
     assert not differing, "\n".join(
         comparison.groups(differing, (*comparison.VERDICT_OR_OBJECT, "causes"), 20)
     )
+
+
+@pytest.mark.slow
+@needs_loopback_range
+def test_faults_of_the_store_have_the_real_servers_results_or_better(tmp_path: Path) -> None:
+    assert store_faults.run(runs.our_program(tmp_path), KVSTORED, tmp_path) == store_faults.OURS
 
 
 INVALID = {"code": 422, "reason": "Invalid", "causes": ["a FieldValueInvalid"], "message": "a"}

@@ -1,11 +1,9 @@
-"""Creates the objects that every cluster has, and leaves existing ones unchanged.
+"""The objects that every cluster has, and the writes with which `upkeep` provides them.
 
-Only roles and bindings are reconciled, because a newer server may need additional rules.
+Existing objects stay as they are, but roles and bindings get the rules that a newer server needs.
 """
 
-import asyncio
-import logging
-from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from ipaddress import IPv4Network
@@ -15,18 +13,15 @@ from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry import writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
-from kvstore_kube.apiserver.storage.store import Modified, RpcError
+from kvstore_kube.apiserver.storage.store import Modified
 from kvstore_kube.kube_api import catalogue, default_levels
 from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 
-logger = logging.getLogger(__name__)
-
 MANAGER = "kube-apiserver"
 _MANAGERS = {default_levels.API_VERSION: default_levels.MANAGER}
 PORT = 6443
-RETRY_PAUSE_S = 5.0
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 PRIORITY_CLASSES = {
     "system-cluster-critical": (
@@ -82,8 +77,8 @@ def namespaces() -> Iterable[JsonObject]:
         yield {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
 
 
-def objects(network: IPv4Network, port: int) -> Iterable[JsonObject]:
-    """Yield the ServiceCIDR, the `kubernetes` Service and the system PriorityClasses.
+def service_objects(network: IPv4Network, port: int) -> Iterable[JsonObject]:
+    """Yield the ServiceCIDR and the `kubernetes` Service.
 
     `network` is the service IP range. `port` is the server's port, or 0 if it is not chosen yet.
     """
@@ -109,6 +104,10 @@ def objects(network: IPv4Network, port: int) -> Iterable[JsonObject]:
             ],
         },
     }
+
+
+def priority_classes() -> Iterable[JsonObject]:
+    """Yield the system PriorityClasses."""
     for name, (value, description) in PRIORITY_CLASSES.items():
         yield {
             "apiVersion": "scheduling.k8s.io/v1",
@@ -132,39 +131,6 @@ def default_account(namespace: str) -> JsonObject:
         "kind": "ServiceAccount",
         "metadata": {"name": "default", "namespace": namespace},
     }
-
-
-async def ensure(context: ServerContext, wanted: Iterable[JsonObject]) -> None:
-    """Create the missing objects concurrently. Safe to run on several servers at the same time."""
-    async with asyncio.TaskGroup() as tasks:
-        for obj in wanted:
-            tasks.create_task(_if_admitted(ensure_one(context, obj)))
-
-
-async def _if_admitted(writing: Awaitable[object]) -> None:
-    """Log and ignore a rejected write: an administrator needs a running server to fix the cause."""
-    try:
-        await writing
-    except ApiError as error:
-        logger.warning("a bootstrap object was rejected: %s", error.message)
-
-
-async def complete(context: ServerContext, wanted: Iterable[JsonObject]) -> None:
-    """Create the objects that startup need not wait for, retrying until all of them exist."""
-    missing = list(wanted)
-    while missing:
-        missing = [obj for obj in missing if not await _is_ensured(context, obj)]
-        if missing:
-            logger.warning("%d bootstrap objects are still missing; retrying", len(missing))
-            await asyncio.sleep(RETRY_PAUSE_S)
-
-
-async def _is_ensured(context: ServerContext, obj: JsonObject) -> bool:
-    try:
-        await ensure_one(context, obj)
-    except (ApiError, RpcError):
-        return False
-    return True
 
 
 async def ensure_one(context: ServerContext, obj: JsonObject) -> None:
@@ -199,7 +165,7 @@ async def revoke(context: ServerContext, binding: JsonObject) -> None:
     stored = entry.decoded()
     is_bound = any(subject in binding["subjects"] for subject in list_at(stored, "subjects"))
     if is_bound and string_at(stored, "metadata", "annotations", AUTOUPDATE) == "true":
-        await _if_admitted(writing.update(call, without))
+        await writing.update(call, without)
 
 
 def _missing_items(wanted: JsonObject, live: JsonObject) -> JsonObject:
@@ -235,8 +201,8 @@ def _call(context: ServerContext, obj: JsonObject) -> RegistryCall:
     )
 
 
-async def advertise(context: ServerContext, host: str, port: int) -> None:
-    """Point the `kubernetes` Service at this server. The last server to start wins."""
+def endpoint_objects(hosts: Sequence[str], port: int) -> list[JsonObject]:
+    """Return the Endpoints and the EndpointSlice of the `kubernetes` Service."""
     head = {"name": "kubernetes", "namespace": "default"}
     endpoints = {
         "apiVersion": "v1",
@@ -244,7 +210,7 @@ async def advertise(context: ServerContext, host: str, port: int) -> None:
         "metadata": head | {"labels": {"endpointslice.kubernetes.io/skip-mirror": "true"}},
         "subsets": [
             {
-                "addresses": [{"ip": host}],
+                "addresses": [{"ip": host} for host in hosts],
                 "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
             }
         ],
@@ -254,25 +220,31 @@ async def advertise(context: ServerContext, host: str, port: int) -> None:
         "kind": "EndpointSlice",
         "metadata": head | {"labels": {"kubernetes.io/service-name": "kubernetes"}},
         "addressType": "IPv4",
-        "endpoints": [{"addresses": [host], "conditions": {"ready": True}}],
+        "endpoints": [
+            {"addresses": [host], "conditions": {"ready": True}}
+            for host in hosts
+            if ":" not in host
+        ],
         "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
     }
-    await write(context, [endpoints, endpoint_slice])
+    return [endpoints, endpoint_slice]
 
 
-async def write(context: ServerContext, wanted: Sequence[JsonObject]) -> None:
-    """Create the objects, or replace everything but their metadata."""
-    await ensure(context, wanted)
-    for obj in wanted:
-        if _is_served(context, obj):
-            await _if_admitted(_replace(context, obj))
+async def write(context: ServerContext, wanted: JsonObject) -> None:
+    """Create an object, or replace everything but its metadata. A no-op sends no request."""
+    if not _is_served(context, wanted):
+        return
+    call = _call(context, wanted)
+    content = {name: value for name, value in wanted.items() if name != "metadata"}
 
-
-async def _replace(context: ServerContext, wanted: JsonObject) -> None:
     async def make(live: JsonObject) -> JsonObject:
-        return live | {k: v for k, v in wanted.items() if k != "metadata"}
+        return live | content
 
-    await writing.update(_call(context, wanted), make)
+    if (entry := context.cache.get(call.key)) is None:
+        await ensure_one(context, wanted)  # another server may be first, with other content
+    elif all((entry.decoded().get(name) or []) == value for name, value in content.items()):
+        return
+    await writing.update(call, make)
 
 
 async def remove_stale_api_services(context: ServerContext) -> None:

@@ -84,7 +84,7 @@ class Config:
     is_open: bool = False
     """Whether authentication and authorization are disabled, for tests without certificates."""
     is_minimal: bool = False
-    """Whether to start faster by creating no default roles, APIServices or flow control levels."""
+    """Whether to save work: no default roles, APIServices, flow control levels or server lease."""
     allows_all: bool = False
     """Whether every authenticated user may do everything."""
     authorizes_nodes: bool = False

@@ -15,8 +15,9 @@ from kvstore_kube.apiserver.config import NODE_PORTS
 from kvstore_kube.apiserver.conversion_webhooks import Converter
 from kvstore_kube.apiserver.exchange import timed
 from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
+from kvstore_kube.apiserver.storage.entries import Entry, entry_of
 from kvstore_kube.apiserver.storage.store import Store
-from kvstore_kube.apiserver.storage.watch_cache import Entry, WatchCache, entry_of
+from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.apiserver.webhook_client import WebhookClient
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.names import GENERATED_ALPHABET, GENERATED_SUFFIX_CHARS, generated

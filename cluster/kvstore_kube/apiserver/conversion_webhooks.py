@@ -5,7 +5,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 
 from kvstore_kube.apiserver.storage.codec import decode, encode, stored_bytes
-from kvstore_kube.apiserver.storage.watch_cache import Entry
+from kvstore_kube.apiserver.storage.entries import Entry, slices
 from kvstore_kube.apiserver.webhook_client import CallFailed, WebhookClient
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.crd.conversion import ConversionFailed, converted, review
@@ -20,9 +20,10 @@ CACHE_BYTES_MAX = 64 * 1024 * 1024
 
 
 _CacheKey = tuple[str, int, str, int]
-"""The object's key and revision, the target version, and the CRD's generation.
+"""The object's key and revision, the target version, and the resource's serial.
 
-The generation is included because a different webhook may convert differently.
+The serial is included because another webhook may convert differently, and because revisions recur
+after a restore.
 """
 
 
@@ -64,19 +65,24 @@ class Converter:
         Raises:
             ApiError: see `objects`.
         """
-        version, generation = resource.api_version, resource.generation
+        version, serial = resource.api_version, resource.serial
         async with self._locks.setdefault(resource.key_prefix, asyncio.Lock()):
             found = {
-                entry: self._cache.get((entry.key, entry.revision, version, generation))
+                entry: self._cache.get((entry.key, entry.revision, version, serial))
                 for entry in entries
             }
             missing = [entry for entry, known in found.items() if known is None]
-            stored = [custom_loaded(decode(entry.value), resource) for entry in missing]
-            result = await self.objects(resource, stored, version)
-            for entry, obj in zip(missing, result, strict=True):
-                converted_entry = Entry(entry.key, stored_bytes(obj), entry.revision)
-                place = entry.key, entry.revision, version, generation
-                found[entry] = self._keep(converted_entry, place)
+            stored = [
+                custom_loaded(decode(entry.value), resource)
+                async for part in slices(missing)
+                for entry in part
+            ]
+            results = iter(await self.objects(resource, stored, version))
+            async for part in slices(missing):
+                for entry in part:
+                    converted_entry = Entry(entry.key, stored_bytes(next(results)), entry.revision)
+                    place = entry.key, entry.revision, version, serial
+                    found[entry] = self._keep(converted_entry, place)
         return [known for known in found.values() if known is not None]
 
     def _keep(self, entry: Entry, place: _CacheKey) -> Entry:

@@ -10,8 +10,8 @@ from kvstore_kube.apiserver.registry import deleting, rules, writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.options import DeleteOptions
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
+from kvstore_kube.apiserver.storage.entries import Entry
 from kvstore_kube.apiserver.storage.store import RpcError
-from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.accessors import finalizers_of, name_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd import CustomResource, custom_resources, established
@@ -66,12 +66,14 @@ class CustomResources:
         """Reconcile on every change until cancelled."""
         cache = self._context.cache
         while True:
+            await cache.is_ready.wait()
             watcher = cache.watch(self._context.prefix(DEFINITIONS), after=None)
             assert watcher is not None
             await self.refresh()
             while not watcher.has_ended:
                 pause_s = RECHECK_S if self._is_unfinished else IDLE_S
-                if await watcher.take(pause_s) or self._is_unfinished:
+                is_due = await watcher.take(pause_s) or self._is_unfinished
+                if is_due and not cache.is_obsolete:
                     await self.refresh()
 
     async def refresh(self) -> None:

@@ -8,7 +8,6 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from http import HTTPStatus
 from ipaddress import IPv4Network
-from itertools import chain
 
 from aiohttp import web
 
@@ -16,11 +15,10 @@ from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.clock import Clock, SystemClock
 from kvstore.base.entropy import Entropy, SystemEntropy
 from kvstore.base.trust import client_context, trust
-from kvstore_kube.apiserver import bootstrap, stored_release
-from kvstore_kube.apiserver.admission.chain import SERVICE_ACCOUNT, plugins
+from kvstore_kube.apiserver import stored_release
+from kvstore_kube.apiserver.admission.chain import plugins
 from kvstore_kube.apiserver.authentication.authenticator import Authenticator
 from kvstore_kube.apiserver.authentication.impersonation import Impersonation
-from kvstore_kube.apiserver.authorization import default_roles
 from kvstore_kube.apiserver.authorization.nodes import NodeAuthorizer
 from kvstore_kube.apiserver.authorization.rbac import action_of
 from kvstore_kube.apiserver.config import Config, TlsFiles
@@ -28,7 +26,7 @@ from kvstore_kube.apiserver.context import Resources, ServerContext
 from kvstore_kube.apiserver.crd_controller import CustomResources
 from kvstore_kube.apiserver.endpoints import resources, subresources
 from kvstore_kube.apiserver.endpoints.component_statuses import ComponentStatuses
-from kvstore_kube.apiserver.endpoints.documents import Documents
+from kvstore_kube.apiserver.endpoints.documents import HEALTH_PATHS, Documents
 from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
 from kvstore_kube.apiserver.endpoints.responses import (
     add_warnings,
@@ -41,7 +39,7 @@ from kvstore_kube.apiserver.filters.metrics import Metrics
 from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
 from kvstore_kube.apiserver.listener import HttpServer, Listener
 from kvstore_kube.apiserver.proxy import connect as proxied
-from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_client_cas
+from kvstore_kube.apiserver.proxy.aggregation import Aggregation
 from kvstore_kube.apiserver.proxy.resource_metrics import ResourceMetrics
 from kvstore_kube.apiserver.proxy.upgrades import wants_upgrade
 from kvstore_kube.apiserver.request import deadline, offloading
@@ -55,21 +53,25 @@ from kvstore_kube.apiserver.storage.codec import Unreadable
 from kvstore_kube.apiserver.storage.encryption import Encryption
 from kvstore_kube.apiserver.storage.encryption_checks import EncryptionChecks
 from kvstore_kube.apiserver.storage.store import (
+    Effects,
     OutcomeUnknown,
+    Replaced,
     RpcError,
     Store,
     Tls,
     TooManyRequests,
+    Unavailable,
     connect,
     is_too_large,
+    recording,
 )
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
-from kvstore_kube.kube_api import catalogue, default_levels, release, resource_metrics
+from kvstore_kube.apiserver.upkeep import Upkeep
+from kvstore_kube.kube_api import catalogue, release, resource_metrics
 from kvstore_kube.kube_api.errors import (
     ApiError,
     internal,
     resource_not_found,
-    server_timeout,
     too_many_requests,
 )
 
@@ -127,6 +129,8 @@ class ApiServer:
         """What each request passes through, from the outermost."""
         self._rbac = self.context.rbac
         self._rbac.allows_all = config.allows_all
+        if config.authorizes_nodes:
+            self._rbac.node_authorizer = NodeAuthorizer(self.context.cache, root=config.root).allows
         self._authenticator = Authenticator(
             self.context,
             static_tokens=config.static_tokens,
@@ -185,13 +189,8 @@ class ApiServer:
             if not encryption.warnings:  # what a KMS has encrypted is no reason not to start
                 for entry in self.context.cache.locked():
                     entry.check_key()  # raises, before anything is written with the wrong keys
-            await self._bootstrap_authorization()
-            await bootstrap.ensure(
-                self.context, bootstrap.objects(self.context.service_network, self.config.port)
-            )
-            if self.config.creates_accounts and SERVICE_ACCOUNT not in self.config.disabled_plugins:
-                await bootstrap.ensure(self.context, bootstrap.default_accounts())
-            await bootstrap.remove_stale_api_services(self.context)
+            upkeep = Upkeep(self.context, self.config)
+            await upkeep.prepare()
             custom = CustomResources(self.context)
             await custom.refresh()
             background.append(tasks.create_task(custom.run()))
@@ -213,36 +212,17 @@ class ApiServer:
             self.listener = Listener(runner, self.config.host, self.port, _ssl_context(self.config))
             await self.listener.open()
             self.port = self.listener.port
-            await bootstrap.advertise(
-                self.context, self.config.advertised_host or self.config.host, self.port
-            )
-            await publish_client_cas(self.context, self.config)
-            rest = chain(
-                default_roles.objects_of_controllers(),
-                bootstrap.api_services(),
-                default_levels.objects(),
-            )
-            completing = bootstrap.complete(self.context, () if self.config.is_minimal else rest)
-            background.append(tasks.create_task(completing))
+            await upkeep.advertise(self.port)
+            keeping = tasks.create_task(upkeep.run())
             try:
                 yield
             finally:
+                keeping.cancel()
+                await upkeep.withdraw()
                 self.context.cache.end_watchers()  # otherwise cleanup would wait for open watches
                 await runner.cleanup()
                 for task in background:
                     task.cancel()
-
-    async def _bootstrap_authorization(self) -> None:
-        """Create the system namespaces and the default roles, and settle the rights of nodes."""
-        context, config = self.context, self.config
-        binds_nodes = not config.authorizes_nodes
-        roles = [] if config.is_minimal else list(default_roles.objects(binds_nodes=binds_nodes))
-        if config.serves_resource_metrics:
-            roles.append(default_roles.metrics_reader())
-        await bootstrap.ensure(context, chain(bootstrap.namespaces(), roles))
-        if config.authorizes_nodes:
-            self._rbac.node_authorizer = NodeAuthorizer(context.cache, root=config.root).allows
-            await bootstrap.revoke(context, default_roles.binding_of_nodes())
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Serve one request."""
@@ -250,6 +230,7 @@ class ApiServer:
         with release.serve(self.release):
             try:
                 check_path(exchange.info)
+                self._check_cache(exchange.info)
                 self._identify(exchange)
             except Exception as error:  # `_respond` reports it
                 exchange.failure = error
@@ -264,17 +245,20 @@ class ApiServer:
 
     async def _respond(self, exchange: Exchange, flow: dict[str, str]) -> web.StreamResponse:
         """Serve the request until its deadline; add the flow control headers to `flow`."""
-        request, info = exchange.http, exchange.info
+        request, info, effects = exchange.http, exchange.info, Effects()
         try:
             timeout_s = deadline.timeout_of(info, request.query, self.config.request_timeout_s)
             if wants_upgrade(request) and self._aggregation.service_for(info) is not None:
                 timeout_s = None  # a console or the like, under a name that we cannot know
             serving = self._authorize(exchange, flow, timeout_s)
-            return await deadline.within(timeout_s, request, serving)
+            with recording(effects):
+                return await deadline.within(timeout_s, request, serving)
         except ApiError as error:
             return error_response(request, error)
         except RpcError as failure:
-            return error_response(request, _store_error(info, failure))
+            return error_response(
+                request, _store_error(info, failure, has_written=effects.has_written)
+            )
         except Unreadable as error:
             logger.warning("%s", error)
             return error_response(request, internal(str(error)))
@@ -353,6 +337,11 @@ class ApiServer:
             return not_found_response()
         return await self._aggregation.serve(request, user, service)
 
+    def _check_cache(self, info: RequestInfo) -> None:
+        """Raise Replaced while the cache has tokens and rights that a restore may have undone."""
+        if self.context.cache.is_obsolete and info.path[1:].partition("/")[0] not in HEALTH_PATHS:
+            raise Replaced
+
     def _identify(self, exchange: Exchange) -> None:
         """Authenticate the request and apply impersonation.
 
@@ -368,16 +357,23 @@ class ApiServer:
             )
 
 
-def _store_error(info: RequestInfo, failure: RpcError) -> ApiError:
-    """Translate a storage error into an API error."""
-    if isinstance(failure, TooManyRequests):
-        return too_many_requests(failure.message)
-    if isinstance(failure, OutcomeUnknown):
-        return server_timeout(info.resource, info.group, info.verb, failure.message)
+def _store_error(info: RequestInfo, failure: RpcError, *, has_written: bool) -> ApiError:
+    """Translate a storage error into an API error.
+
+    client-go repeats any request that gets Retry-After. So that is only for one that has had no
+    effect, for a cause that passes by itself.
+    """
     if is_too_large(failure):
         code = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
         return ApiError(code, "RequestEntityTooLarge", f"object too large: {failure.message}")
+    if isinstance(failure, TooManyRequests) and not has_written:
+        return too_many_requests(failure.message)
     logger.warning("%s: the store failed: %s", info.path, failure)
+    if has_written or isinstance(failure, OutcomeUnknown):
+        message = f"{failure.message}; the request may have taken effect"
+        return ApiError(HTTPStatus.INTERNAL_SERVER_ERROR, "", message)
+    if not isinstance(failure, Unavailable):
+        return ApiError(HTTPStatus.INTERNAL_SERVER_ERROR, "", failure.message)
     return ApiError(
         HTTPStatus.SERVICE_UNAVAILABLE,
         "ServiceUnavailable",

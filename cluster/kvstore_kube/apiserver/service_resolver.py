@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from kvstore_kube.apiserver.storage.watch_cache import Entry
+from kvstore_kube.apiserver.storage.entries import Entry
 from kvstore_kube.kube_api.built_in import ENDPOINTS, SERVICES
 from kvstore_kube.kube_api.objects import list_at, string_at
 from kvstore_kube.kube_api.resource import Resource

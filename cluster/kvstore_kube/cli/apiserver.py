@@ -37,6 +37,11 @@ _GENERATIONS_RATIO = 50
 )
 @click.option("--host", default="127.0.0.1", show_default=True, help="Address to listen on.")
 @click.option(
+    "--advertise-address",
+    default="",
+    help="IP address at which pods reach this server. Default: --host.",
+)
+@click.option(
     "--port", default=6443, show_default=True, help="Port to listen on; 0 picks a free port."
 )
 @click.option("--tls-cert-file", type=FILE, help="Server certificate for HTTPS.")
@@ -76,6 +81,7 @@ def apiserver(**flags: Any) -> None:
     """
     config = Config(
         host=flags["host"],
+        advertised_host=flags["advertise_address"],
         port=flags["port"],
         endpoints=flags["endpoints"],
         root=f"{flags['etcd_prefix'].rstrip('/')}/",
@@ -95,7 +101,7 @@ def serve(config: Config, additions: Additions | None = None) -> None:
     Raises:
         click.UsageError: the configuration or one of its keys is invalid.
         click.ClickException: the port is in use, a file is malformed or cannot be read, the release
-            cannot be served, or the key of a stored object is missing.
+            cannot be served, the store cannot be read, or the key of a stored object is missing.
     """
     if problems := [*config.problems(), *_unusable_keys(config)]:
         raise click.UsageError("\n".join(problems))
@@ -136,6 +142,7 @@ def _unusable_keys(config: Config) -> Iterator[str]:
 async def _serve(config: Config, additions: Additions) -> None:
     with _quick_imports():
         from kvstore_kube.apiserver.server import ApiServer
+        from kvstore_kube.apiserver.storage.store import RpcError
         from kvstore_kube.kube_api.decoding import RECURSION_LIMIT
 
         if additions.collects_garbage or additions.idle_nodes is not None:
@@ -144,11 +151,14 @@ async def _serve(config: Config, additions: Additions) -> None:
     server = ApiServer(config)
 
     async def serve() -> None:
-        async with running(server, additions):
-            scheme = "http" if config.tls is None else "https"
-            print(f"ready: {scheme}://{config.host}:{server.port}", flush=True)
-            _tune_gc()
-            await asyncio.Event().wait()
+        try:
+            async with running(server, additions):
+                scheme = "http" if config.tls is None else "https"
+                print(f"ready: {scheme}://{config.host}:{server.port}", flush=True)
+                _tune_gc()
+                await asyncio.Event().wait()
+        except RpcError as failure:
+            raise OSError(f"cannot use the store at {config.endpoints}: {failure}") from failure
 
     # Startup may wait indefinitely for the store, so a signal must be able to cancel it.
     async with asyncio.TaskGroup() as tasks:

@@ -315,17 +315,6 @@ def too_large_resource_version(requested: int, current: int) -> ApiError:
     )
 
 
-def server_timeout(resource: str, group: str, verb: str, why: str) -> ApiError:
-    """The outcome of a write is unknown: the client should check it before retrying."""
-    what = qualified(resource, group)
-    return ApiError(
-        HTTPStatus.INTERNAL_SERVER_ERROR,
-        "ServerTimeout",
-        f"The {verb} operation against {what} could not be completed at this time: {why}",
-        details={**_details("", group, resource), "retryAfterSeconds": 2},
-    )
-
-
 def disruption_budget(why: str, *, retry_after_s: int | None = None) -> ApiError:
     """A PodDisruptionBudget does not allow the eviction, or has not been computed yet."""
     retry = {} if retry_after_s is None else {"retryAfterSeconds": retry_after_s}

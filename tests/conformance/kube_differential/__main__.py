@@ -8,8 +8,10 @@ import zlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from tests.conformance.kube_differential import comparison, excerpt, runs, steps
+from tests.conformance.kube_differential import comparison, excerpt, runs, steps, store_faults
 from tests.conformance.kube_differential.client import succeeded
+from tests.support.clusters.etcd import needed_etcd
+from tests.support.clusters.process import KVSTORED
 
 
 def main() -> int:
@@ -38,6 +40,10 @@ def main() -> int:
     replay.add_argument(
         "--write-excerpt", action="store_true", help="regenerate the part that the tests replay"
     )
+
+    faults = commands.add_parser("faults", help="compare both servers under faults of the store")
+    faults.set_defaults(run=_faults)
+    faults.add_argument("program", type=Path, help="the real kube-apiserver")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         return int(arguments.run(arguments, Path(directory)))
@@ -48,6 +54,20 @@ def _record(arguments: argparse.Namespace, directory: Path) -> int:
         minor = int(client.get("/version")["minor"])
         steps.write(arguments.recording, minor, _announced(runs.record(client, arguments.seed)))
     return 0
+
+
+def _faults(arguments: argparse.Namespace, directory: Path) -> int:
+    ours, status = runs.our_program(directory), 0
+    for name, program, store, expected in (
+        ("real", arguments.program, needed_etcd(), store_faults.REAL),
+        ("ours-on-etcd", ours, needed_etcd(), store_faults.OURS_ON_ETCD),
+        ("ours", ours, KVSTORED, store_faults.OURS),
+    ):
+        for what, result in store_faults.run(program, store, directory / name).items():
+            difference = "" if result == expected[what] else f", but expected {expected[what]}"
+            print(f"{name:13} {what:35} {result}{difference}", flush=True)
+            status |= bool(difference)
+    return status
 
 
 def _announced(sections: Iterable[steps.Section]) -> Iterator[steps.Section]:

@@ -31,13 +31,19 @@ def real_server(program: Path, directory: Path) -> Iterator[Client]:
         yield client
 
 
-@contextlib.contextmanager
-def our_server(minor: int, directory: Path) -> Iterator[Client]:
-    """Run our API server on our store, with the real one's flags and without controllers."""
+def our_program(directory: Path) -> Path:
+    """Write a program that runs our API server with the real one's flags."""
     program = directory / "kube-apiserver"
     python = shlex.quote(sys.executable)
     program.write_text(f'#!/bin/sh\nexec {python} -m kvstore_kube.cli.kube_apiserver "$@"\n')
     program.chmod(0o755)
+    return program
+
+
+@contextlib.contextmanager
+def our_server(minor: int, directory: Path) -> Iterator[Client]:
+    """Run our API server on our store, with the real one's flags and without controllers."""
+    program = our_program(directory)
     flags = (f"--emulated-version=1.{minor}", "--default-service-accounts=false")
     with (
         ClusterProcess(KVSTORED, 1) as store,

@@ -17,8 +17,14 @@ TOKEN = "secret"
 
 
 @contextlib.contextmanager
-def real_api_server(
-    program: Path, store_flags: Sequence[str], directory: Path, *flags: str, port: int = 0
+def real_api_server(  # noqa: PLR0913  # keyword options
+    program: Path,
+    store_flags: Sequence[str],
+    directory: Path,
+    *flags: str,
+    port: int = 0,
+    host: str = "127.0.0.1",
+    ready_path: str = "/readyz",
 ) -> Iterator[int]:
     """Run kube-apiserver on the store in `store_flags`, and yield its port.
 
@@ -43,7 +49,7 @@ def real_api_server(
         "--authorization-mode=RBAC",
         "--endpoint-reconciler-type=none",
         "--advertise-address=10.1.1.1",
-        "--bind-address=127.0.0.1",
+        f"--bind-address={host}",
         f"--secure-port={port}",
         *flags,
     ]
@@ -51,7 +57,7 @@ def real_api_server(
     with log.open("wb") as output:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
-        _wait_until_ready(port, process, log)
+        _wait_until_ready(f"{host}:{port}", ready_path, process, log)
         yield port
     finally:
         process.terminate()
@@ -67,12 +73,14 @@ def unverified() -> ssl.SSLContext:
     return context
 
 
-def _wait_until_ready(port: int, process: "subprocess.Popen[bytes]", log: Path) -> None:
+def _wait_until_ready(
+    address: str, path: str, process: "subprocess.Popen[bytes]", log: Path
+) -> None:
     deadline = time.monotonic() + READY_S
     while time.monotonic() < deadline and process.poll() is None:
-        connection = http.client.HTTPSConnection("127.0.0.1", port, context=unverified())
+        connection = http.client.HTTPSConnection(address, context=unverified())
         with contextlib.closing(connection), contextlib.suppress(OSError):
-            connection.request("GET", "/readyz", headers={"Authorization": f"Bearer {TOKEN}"})
+            connection.request("GET", path, headers={"Authorization": f"Bearer {TOKEN}"})
             if connection.getresponse().status == http.client.OK:
                 return
         time.sleep(0.05)

@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 from kvstore_kube.apiserver.storage.codec import (
     decode,
     item_bytes,
-    list_bytes,
     object_bytes,
     object_of,
     stored_bytes,
@@ -49,9 +48,3 @@ def test_objects_stored_by_kube_apiserver_are_served_the_same(obj: dict[str, Any
 def test_versions_are_not_stored() -> None:
     obj = {"apiVersion": "v1", "kind": "A", "metadata": {"name": "a", "resourceVersion": "9"}}
     assert decode(stored_bytes(obj))["metadata"] == {"name": "a"}
-
-
-def test_a_list_is_valid_json_with_and_without_items() -> None:
-    for items in ([], [b'{"a":1}'], [b"{}", b"{}"]):
-        listed = json.loads(list_bytes("PodList", "v1", {"resourceVersion": "1"}, items))
-        assert len(listed["items"]) == len(items)

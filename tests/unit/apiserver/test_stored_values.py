@@ -39,13 +39,14 @@ class Client:
     def __init__(self):
         self.values = {}
 
-    async def get(self, key, **_):
-        return SimpleNamespace(key=key.encode(), value=self.values[key], mod_revision=1)
-
-    async def range(self, keys, *, limit, **_):
-        found = [await self.get(key) for key in sorted(self.values) if key.encode() >= keys.start]
+    async def range(self, keys, *, limit=None, **_):
+        found = [
+            SimpleNamespace(key=key.encode(), value=value, mod_revision=1)
+            for key, value in sorted(self.values.items())
+            if (key == keys if isinstance(keys, str) else key.encode() >= keys.start)
+        ]
         return SimpleNamespace(
-            kvs=found[:limit], count=len(found), header=SimpleNamespace(revision=1)
+            kvs=found[:limit], count=len(found), header=SimpleNamespace(cluster_id=1, revision=1)
         )
 
 

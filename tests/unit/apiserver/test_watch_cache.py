@@ -8,14 +8,9 @@ from hypothesis import strategies as st
 
 from kvstore.client import Event, Header, KeyValue
 from kvstore_kube.apiserver.storage import watch_cache
+from kvstore_kube.apiserver.storage.entries import Change, Entry
 from kvstore_kube.apiserver.storage.store import WatchBatch
-from kvstore_kube.apiserver.storage.watch_cache import (
-    Change,
-    Entry,
-    IndexFilter,
-    WatchCache,
-    Watcher,
-)
+from kvstore_kube.apiserver.storage.watch_cache import IndexFilter, WatchCache, Watcher
 from kvstore_kube.kube_api.objects import string_at
 
 ROOT = "/r/"

@@ -132,7 +132,7 @@ class Rbac:
         """Allows actions of kubelets that no role grants."""
         self.observer: Callable[[User, Action, bool], None] | None = None
         """Notified of each action that a role allows, and each denial that fails a request."""
-        self._seen: tuple[int, ...] = ()
+        self._seen: tuple[object, ...] = ()
         self._grants: dict[tuple[str, str], list[Grant]] = {}
 
     def allows(self, user: User, action: Action) -> bool:

@@ -237,14 +237,14 @@ class Documents:
         return text_response("\n".join(lines), code=code)
 
     async def _has_store(self) -> bool:
-        """Whether the store serves a linearizable read in time."""
+        """Whether the store serves a linearizable read in time, and the cache is of its history."""
         try:
             async with asyncio.timeout(_STORE_CHECK_S):
                 await self._context.store.revision()
         except (RpcError, TimeoutError) as failure:
             logger.warning("the store fails its health check", extra={"failure": repr(failure)})
             return False
-        return True
+        return not self._context.cache.is_obsolete
 
 
 def _hash(resources: Sequence[Resource], group: str, name: str) -> str:

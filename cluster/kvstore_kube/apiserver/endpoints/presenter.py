@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cached_property
 
 from kvstore.base.clock import Clock
 from kvstore_kube.apiserver.registry import rules
@@ -12,11 +13,12 @@ from kvstore_kube.apiserver.request.negotiation import Form, Shape
 from kvstore_kube.apiserver.storage.codec import (
     encode,
     item_bytes,
-    list_bytes,
     object_bytes,
     object_of,
+    partial_bytes,
+    stored_bytes,
 )
-from kvstore_kube.apiserver.storage.watch_cache import Change, Entry
+from kvstore_kube.apiserver.storage.entries import COPIES_PER_DECODING, Change, Entry
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject
@@ -26,7 +28,7 @@ from kvstore_kube.kube_api.tables import partial_object, table
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Presenter:
     """Renders the objects of one resource in one negotiated form."""
 
@@ -36,6 +38,10 @@ class Presenter:
     """Used to compute the Age column of tables."""
     include_object: str = "Metadata"
     """The `includeObject` policy for table rows: Metadata, Object or None."""
+
+    @cached_property
+    def _is_stored_form(self) -> bool:
+        return rules.is_stored_form(self.resource)
 
     @property
     def _schema_key(self) -> tuple[str, int]:
@@ -52,9 +58,19 @@ class Presenter:
 
     def object_bytes(self, entry: Entry) -> bytes:
         """Encode one object."""
-        if self.form.shape is Shape.OBJECT and rules.is_stored_form(self.resource):
-            return object_bytes(entry.value, entry.revision)
-        return encode(self.shown(self.served(entry)))
+        if self.form.shape is Shape.TABLE:
+            return encode(self.shown(self.served(entry)))
+        whole = object_bytes(self._value(entry), entry.revision)
+        if self.form.shape is Shape.PARTIAL:
+            return partial_bytes(whole, self.meta_api_version)
+        return whole
+
+    def cost(self, entry: Entry) -> int:
+        """Return the cost of rendering an object, for `slices`."""
+        if self.form.shape is Shape.TABLE:
+            # Rows that have an order of their own are sorted in one slice.
+            return 0 if rules.printer(self.resource).order else entry.size
+        return entry.size if self._known_value(entry) is None else entry.size // COPIES_PER_DECODING
 
     def shown(self, obj: JsonObject) -> JsonObject:
         """Render an object, already in its served version, in the negotiated shape."""
@@ -79,21 +95,22 @@ class Presenter:
             items = [_untyped(obj) for obj in objects]
         return {"kind": kind, "apiVersion": version, "metadata": {}, "items": items}
 
-    def list_bytes(self, entries: Sequence[Entry], meta: ListMeta) -> bytes:
-        """Encode a list of objects."""
+    def envelope(self, meta: ListMeta) -> tuple[JsonObject, str]:
+        """Return a list without its items, and the name of the field that takes them."""
+        metadata = meta.to_json()
+        if self.form.shape is Shape.OBJECT and self.resource.is_custom:
+            metadata = {"continue": ""} | metadata
+        field = "rows" if self.form.shape is Shape.TABLE else "items"
+        return self.shown_list([]) | {"metadata": metadata}, field
+
+    def items(self, entries: Sequence[Entry]) -> bytes:
+        """Encode objects as the items or rows of a list, with commas between them."""
         if self.form.shape is Shape.TABLE:
-            return encode(self._table([self.served(entry) for entry in entries], meta.to_json()))
-        if self.form.shape is Shape.PARTIAL:
-            items = [encode(self._partial(self.served(entry))) for entry in entries]
-            kind = "PartialObjectMetadataList"
-            return list_bytes(kind, self.meta_api_version, meta.to_json(), items)
-        always = {"continue": ""} if self.resource.is_custom else {}
-        return list_bytes(
-            self.resource.list_kind,
-            self.resource.api_version,
-            always | meta.to_json(),
-            [self._item(entry) for entry in entries],
-        )
+            objects = [self.served(entry) for entry in entries]
+            return encode(self._table(objects, {}, with_columns=False)["rows"])[1:-1]
+        if self.form.shape is Shape.PARTIAL or self.resource.is_custom:
+            return b",".join(map(self.object_bytes, entries))
+        return b",".join([item_bytes(self._value(entry), entry.revision) for entry in entries])
 
     def event_line(self, event: str, entry: Entry, *, is_first: bool) -> bytes:
         """Encode a watch event as a line. Only a watch's first Table has column definitions."""
@@ -144,14 +161,25 @@ class Presenter:
 
     def served(self, entry: Entry) -> JsonObject:
         """Return a copy of an object in the requested version."""
-        return rules.served_form(self.resource, object_of(entry.value, entry.revision))
+        return object_of(self._value(entry), entry.revision)
 
-    def _item(self, entry: Entry) -> bytes:
-        if self.resource.is_custom:
-            return self.object_bytes(entry)
-        if rules.is_stored_form(self.resource):
-            return item_bytes(entry.value, entry.revision)
-        return encode(_untyped(self.served(entry)))
+    def _value(self, entry: Entry) -> bytes:
+        """Return an object as it would be stored in the requested version, by today's schema."""
+        if (value := self._known_value(entry)) is not None:
+            return value
+        resource = self.resource
+        value = stored_bytes(rules.served_form(resource, entry.decoded()))
+        if isinstance(resource, CustomResource):
+            kept = entry.value if value == entry.value else value  # the usual case needs no copy
+            entry.shaped[resource.api_version] = resource.serial, kept
+        return value
+
+    def _known_value(self, entry: Entry) -> bytes | None:
+        resource = self.resource
+        if self._is_stored_form:
+            return entry.value
+        serial, value = entry.shaped.get(resource.api_version, (None, None))
+        return value if isinstance(resource, CustomResource) and serial == resource.serial else None
 
     def _partial(self, obj: JsonObject) -> JsonObject:
         return partial_object(obj) | {"apiVersion": self.meta_api_version}

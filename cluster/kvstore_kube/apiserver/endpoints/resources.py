@@ -10,6 +10,7 @@ from kvstore_kube.apiserver import exchange
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints import watching
 from kvstore_kube.apiserver.endpoints.event_stream import EventStream
+from kvstore_kube.apiserver.endpoints.lists import list_response
 from kvstore_kube.apiserver.endpoints.presenter import Presenter
 from kvstore_kube.apiserver.endpoints.responses import json_response, object_response
 from kvstore_kube.apiserver.endpoints.web_sockets import NoTransport, is_web_socket, send_events
@@ -214,8 +215,7 @@ async def _list(request: ResourceRequest) -> web.StreamResponse:
     wanted = list_options(request.http.query, is_watch=False)
     call, chosen = _selected(request, wanted)
     listed = await reading.list_objects(call, wanted, chosen)
-    body = request.presenter(form).list_bytes(listed.entries, listed.meta)
-    return json_response(request.http, body, form=form)
+    return await list_response(request.http, request.presenter(form), listed.entries, listed.meta)
 
 
 def _selected(
@@ -400,7 +400,7 @@ async def _delete_collection(request: ResourceRequest) -> web.StreamResponse:
     call = request.call(WriteOptions(is_dry_run=wanted.is_dry_run))
     entries, revision = await deleting.delete_collection(call, wanted, listing, chosen)
     meta = ListMeta(revision=revision)
-    return json_response(request.http, request.presenter(form).list_bytes(entries, meta), form=form)
+    return await list_response(request.http, request.presenter(form), entries, meta)
 
 
 Handler = Callable[[ResourceRequest], Awaitable[web.StreamResponse]]

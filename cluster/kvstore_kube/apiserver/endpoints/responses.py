@@ -34,18 +34,25 @@ def json_response(  # noqa: PLR0913  each a keyword, with a default
     headers: Mapping[str, str] | None = None,
 ) -> web.Response:
     """Return a response for a JSON body, in the format that the client accepts."""
-    content_type = JSON
-    if form is not None and form.is_yaml:
-        body, content_type = yaml.dump(json.loads(body), Dumper=yaml.CSafeDumper).encode(), YAML
-    elif wants_indented(request):
-        body = msgspec.json.format(body, indent=2) + b"\n"
-    elif not body.endswith(b"\n"):
-        body += b"\n"
-    response = web.Response(status=code, body=body, headers=headers)
-    response.headers.setdefault("Content-Type", content_type)
-    response.headers["Cache-Control"] = "no-cache, private"
+    response = web.Response(status=code, body=formatted(request, body, form), headers=headers)
+    describe(response, form)
     add_warnings(response, warnings)
     return response
+
+
+def formatted(request: web.BaseRequest, body: bytes, form: Form | None) -> bytes:
+    """Return JSON in the format that the client accepts, with a newline at its end."""
+    if form is not None and form.is_yaml:
+        return yaml.dump(json.loads(body), Dumper=yaml.CSafeDumper).encode()
+    if wants_indented(request):
+        return msgspec.json.format(body, indent=2) + b"\n"
+    return body if body.endswith(b"\n") else body + b"\n"
+
+
+def describe(response: web.StreamResponse, form: Form | None) -> None:
+    """Add the headers of a `formatted` body."""
+    response.headers.setdefault("Content-Type", YAML if form and form.is_yaml else JSON)
+    response.headers["Cache-Control"] = "no-cache, private"
 
 
 def add_warnings(response: web.StreamResponse, warnings: Iterable[str]) -> None:

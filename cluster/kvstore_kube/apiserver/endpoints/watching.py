@@ -9,13 +9,14 @@ from kvstore_kube.apiserver.endpoints.event_stream import EventStream, chunk_of
 from kvstore_kube.apiserver.endpoints.presenter import Presenter, error_line
 from kvstore_kube.apiserver.endpoints.web_sockets import NoTransport
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.apiserver.registry.reading import at_least, filtered
+from kvstore_kube.apiserver.registry.reading import RESTORED, at_least, filtered, is_former
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.versions import needs_webhook, served_changes, served_entries
 from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.codec import Unreadable
+from kvstore_kube.apiserver.storage.entries import Change, Entry, slices
 from kvstore_kube.apiserver.storage.store import Compacted, RpcError, WatchBatch
-from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Change, Entry, WatchCache, Watcher
+from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, WatchCache, Watcher
 from kvstore_kube.kube_api.errors import ApiError, expired, internal
 
 logger = logging.getLogger(__name__)
@@ -58,13 +59,15 @@ class Watch:
         self._deadline = context.clock.monotonic() + timeout_s
         self._initial: Sequence[Entry] = ()
         self._after = 0
+        self._history = context.cache.history
+        self._is_former = False
         self._watcher: Watcher | None = None
 
     async def begin(self) -> None:
         """Determine the start revision. Fails before any response is sent.
 
         Raises:
-            ApiError: 504.
+            ApiError: 410, 504.
         """
         cache, options = self._call.context.cache, self._options
         wants_initial = options.sends_initial_events
@@ -75,6 +78,7 @@ class Watch:
         elif wants_initial:
             await at_least(self._call, options.revision)
         if not wants_initial and options.revision:
+            self._is_former = await is_former(self._call, options.revision)
             self._after = options.revision
             self._watcher = cache.watch(self._prefix, after=self._after, wanted=self._wanted)
             return
@@ -107,12 +111,12 @@ class Watch:
             yield error_line(internal("see the server's log").status())
 
     async def _events(self) -> AsyncGenerator[bytes]:
+        self._check_history()
         initial = await served_entries(self._call, self._initial)
         initial = await filtered(initial, self._selection, 0)
         self._initial = ()
-        for entry in initial:
-            yield self._presenter.event_line("ADDED", entry, is_first=self._is_first)
-            self._is_first = False
+        async for part in slices(initial, self._presenter.cost):
+            yield b"".join(map(self._initial_line, part))
         if self._options.sends_initial_events:
             yield self._presenter.bookmark_line(self._after, ends_initial_events=True)
         if self._watcher is None:
@@ -121,12 +125,24 @@ class Watch:
         if self._watcher is not None:
             async for chunk in self._present(self._watcher):
                 yield chunk
+        self._check_history()
+
+    def _check_history(self) -> None:
+        """Make the client list again if what it has is from before a restore."""
+        cache = self._call.context.cache
+        if self._is_former or cache.is_obsolete or cache.history != self._history:
+            raise expired(RESTORED)
+
+    def _initial_line(self, entry: Entry) -> bytes:
+        is_first, self._is_first = self._is_first, False
+        return self._presenter.event_line("ADDED", entry, is_first=is_first)
 
     async def _present(self, watcher: Watcher) -> AsyncIterator[bytes]:
         clock, cache = self._call.context.clock, self._call.context.cache
         bookmark_at = clock.monotonic() + BOOKMARK_EVERY_S
         send = None if needs_webhook(self._call.resource) else self._send
         while not watcher.has_ended:
+            self._check_history()
             until = min(bookmark_at, self._deadline)
             changes = await watcher.take(max(0.0, until - clock.monotonic()), send)
             # There was no await since `take`, so `changes` is complete up to this revision.
@@ -135,7 +151,7 @@ class Watch:
             if chunk:
                 yield chunk
             now = clock.monotonic()
-            if changes or now < until:
+            if changes or now < until or watcher.has_ended:
                 continue
             if self._options.allows_bookmarks:
                 yield self._presenter.bookmark_line(sent_up_to)

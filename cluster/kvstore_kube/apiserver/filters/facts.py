@@ -6,6 +6,7 @@ import msgspec
 from aiohttp import web
 
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
+from kvstore_kube.apiserver.endpoints.lists import SlicedResponse
 from kvstore_kube.apiserver.exchange import Exchange
 from kvstore_kube.apiserver.request.deadline import CONNECTING
 from kvstore_kube.apiserver.request.info import RequestInfo
@@ -49,17 +50,23 @@ def is_long_running(info: RequestInfo) -> bool:
 
 
 def body_of(response: web.StreamResponse) -> bytes:
-    """Return the body of a response; empty if it was streamed."""
+    """Return the body of a response; empty if it was streamed, or is a long list."""
     body = response.body if isinstance(response, web.Response) else None
     return body if isinstance(body, bytes) else b""
+
+
+def size_of(response: web.StreamResponse) -> int:
+    """Return the size of a response's body; 0 if it was streamed."""
+    return 0 if response.prepared else response.content_length or 0
 
 
 def object_of(response: web.StreamResponse) -> JsonObject:
     """Return the JSON object in a response; empty if there is none."""
     if not response.headers.get("Content-Type", "").startswith(JSON):
         return {}
+    body = b"".join(response.pieces) if isinstance(response, SlicedResponse) else body_of(response)
     try:
-        found = msgspec.json.decode(body_of(response))
+        found = msgspec.json.decode(body)
     except (msgspec.DecodeError, RecursionError):  # streamed, or from an aggregated server
         return {}
     return found if isinstance(found, dict) else {}

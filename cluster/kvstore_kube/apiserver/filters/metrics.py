@@ -13,7 +13,7 @@ from aiohttp import web
 
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.exchange import Exchange, Filter, Handler
-from kvstore_kube.apiserver.filters.facts import CONNECTS, WRITES, body_of, is_long_running
+from kvstore_kube.apiserver.filters.facts import CONNECTS, WRITES, is_long_running, size_of
 from kvstore_kube.apiserver.filters.measurements import Labels, Measurements
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML
@@ -56,7 +56,7 @@ class Metrics(Filter):
         series.codes[response.status] += 1
         series.durations_s.observe(clock.monotonic() - began)
         if info.verb in {"get", "list"} and not is_long:
-            series.sizes_bytes.observe(len(body_of(response)))
+            series.sizes_bytes.observe(size_of(response))
         for admission, duration_s in exchange.admissions:
             measured.admitted(admission, duration_s)
         return response

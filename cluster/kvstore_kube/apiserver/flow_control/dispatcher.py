@@ -33,7 +33,7 @@ class FlowControl:
         self._cache = cache
         self._root = root
         self._seats = seats
-        self._seen: tuple[int, ...] = ()
+        self._seen: tuple[object, ...] = ()
         self._schemas: list[FlowSchema] = []
         self._levels: dict[str, Level] = {}
         self._queues: dict[str, FairQueue] = {}

@@ -20,7 +20,7 @@ from yarl import URL
 
 from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.trust import client_context
-from kvstore_kube.apiserver.bootstrap import MANAGER, write
+from kvstore_kube.apiserver.bootstrap import MANAGER
 from kvstore_kube.apiserver.config import AggregatorFiles, Config
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.proxy.forwarding import (
@@ -36,8 +36,8 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.user import AUTHENTICATED, LOOPBACK_USER, MASTERS, User
 from kvstore_kube.apiserver.service_resolver import NoBackend, OneAddress, backend
+from kvstore_kube.apiserver.storage.entries import Entry
 from kvstore_kube.apiserver.storage.store import RpcError
-from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, service_unavailable
 from kvstore_kube.kube_api.objects import (
@@ -87,8 +87,8 @@ class Aggregation:
         self._context = context
         self._identity = identity
         self._fallbacks: tuple[Resource, ...] = ()
-        self._tls: dict[str, tuple[int, ssl.SSLContext]] = {}
-        """TLS contexts by APIService key, each with the revision that it was built from."""
+        self._tls: dict[str, tuple[Entry, ssl.SSLContext]] = {}
+        """TLS contexts by APIService key, each with the entry that it was built from."""
 
     def service_for(self, info: RequestInfo) -> Entry | None:
         """Return the non-local APIService that serves the request, if there is one."""
@@ -132,10 +132,10 @@ class Aggregation:
         namespace, name = string_at(reference, "namespace"), string_at(reference, "name")
         port = int(reference.get("port") or 443)
         address = backend(self._context.find, namespace, name, port)
-        revision, tls = self._tls.get(entry.key, (0, None))
-        if tls is None or revision != entry.revision:
+        source, tls = self._tls.get(entry.key, (None, None))
+        if tls is None or source is not entry:
             tls = self._context_of(spec)
-            self._tls[entry.key] = (entry.revision, tls)
+            self._tls[entry.key] = (entry, tls)
         return _Server(f"{name}.{namespace}.svc", address, port, tls)
 
     def _context_of(self, spec: JsonObject) -> ssl.SSLContext:
@@ -168,6 +168,7 @@ class Aggregation:
         """Probe the servers periodically, after each change, and more often while one is down."""
         cache = self._context.cache
         while True:
+            await cache.is_ready.wait()
             watcher = cache.watch(self._context.prefix(API_SERVICES), after=None)
             assert watcher is not None
             while not watcher.has_ended:
@@ -269,8 +270,8 @@ def _is_remote(service: Entry) -> bool:
     return bool(object_at(service.decoded(), "spec", "service"))
 
 
-async def publish_client_cas(context: ServerContext, config: Config) -> None:
-    """Write the ConfigMap from which aggregated API servers read the client CAs to trust."""
+def client_cas(config: Config) -> Iterator[JsonObject]:
+    """Yield the ConfigMap from which aggregated API servers read the client CAs to trust."""
     data = {}
     if config.tls is not None and config.tls.client_ca is not None:
         data["client-ca-file"] = config.tls.client_ca.read_text()
@@ -286,7 +287,7 @@ async def publish_client_cas(context: ServerContext, config: Config) -> None:
     if data:
         metadata = {"name": AUTHENTICATION_CONFIG_MAP, "namespace": "kube-system"}
         head = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
-        await write(context, [head | {"data": data}])
+        yield head | {"data": data}
 
 
 def _headers_for(request: web.BaseRequest, user: User) -> list[tuple[str, str]]:

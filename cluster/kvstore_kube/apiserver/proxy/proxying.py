@@ -36,7 +36,7 @@ from kvstore_kube.apiserver.proxy.upgrades import Destination, wants_upgrade
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.storage.codec import object_of
-from kvstore_kube.apiserver.storage.watch_cache import Entry
+from kvstore_kube.apiserver.storage.entries import Entry
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.built_in import ENDPOINTS, NODES, PODS

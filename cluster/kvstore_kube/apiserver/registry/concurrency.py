@@ -8,8 +8,8 @@ from typing import Protocol, TypeVar
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.offloading import weigh
+from kvstore_kube.apiserver.storage.entries import LockedEntry
 from kvstore_kube.apiserver.storage.store import Modified, Stored
-from kvstore_kube.apiserver.storage.watch_cache import LockedEntry
 
 logger = logging.getLogger(__name__)
 

@@ -12,8 +12,8 @@ from kvstore_kube.apiserver.registry.versions import served
 from kvstore_kube.apiserver.registry.writing import is_finalized
 from kvstore_kube.apiserver.request.options import DeleteOptions, ListOptions, unsafe_error
 from kvstore_kube.apiserver.storage.codec import decode, object_of, stored_bytes, with_revision
+from kvstore_kube.apiserver.storage.entries import Entry
 from kvstore_kube.apiserver.storage.store import Modified, Stored
-from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.accessors import finalizers_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.errors import ApiError, conflict, invalid

@@ -1,6 +1,5 @@
 """Get and list, served from the watch cache or, for past revisions, from the store."""
 
-import asyncio
 import base64
 import binascii
 from collections.abc import Iterable, Sequence
@@ -13,8 +12,9 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.versions import served_entries
 from kvstore_kube.apiserver.request.options import ListOptions
+from kvstore_kube.apiserver.storage.entries import Entry, slices
 from kvstore_kube.apiserver.storage.store import Compacted, FutureRevision, Page
-from kvstore_kube.apiserver.storage.watch_cache import CacheBehind, Entry, entry_of
+from kvstore_kube.apiserver.storage.watch_cache import CacheBehind
 from kvstore_kube.kube_api.errors import (
     CONTINUE_EXPIRED,
     ApiError,
@@ -24,12 +24,11 @@ from kvstore_kube.kube_api.errors import (
 )
 from kvstore_kube.kube_api.objects import JsonObject
 
-SLICE = 500
-"""Yield to the event loop after filtering this many objects."""
 STORE_PAGE = 500
 TOKEN_CHARS_MAX = 4096
 FORMAT = "meta.k8s.io/v1"
 LIST_TOO_OLD = "The resourceVersion for the provided list is too old."
+RESTORED = "too old resource version: the store was restored since"
 INCONSISTENT = -1
 """The revision in a continue token that resumes at the latest state instead of a snapshot."""
 
@@ -69,7 +68,7 @@ async def get(call: RegistryCall, revision: int | None) -> Entry:
     cache = call.context.cache
     if revision is None:
         stored = await call.context.store.get(call.key)
-        entry = None if stored is None else entry_of(stored)
+        entry = None if stored is None else cache.shared(stored)
     else:
         await at_least(call, revision)
         entry = cache.get(call.key)
@@ -82,11 +81,21 @@ async def at_least(call: RegistryCall, revision: int) -> None:
     """Wait until the cache has `revision`; with 0, do not wait.
 
     Raises:
-        ApiError: 504, the cache does not reach it.
+        ApiError: 410, it is from before a restore; 504, the cache does not reach it.
     """
     cache = call.context.cache
+    if revision > cache.revision and await is_former(call, revision):
+        raise expired(RESTORED)
     if not await cache.wait_until(revision, timeout_s=READ_TIMEOUT_S):
         raise too_large_resource_version(revision, cache.revision)
+
+
+async def is_former(call: RegistryCall, revision: int) -> bool:
+    """Return whether a client's revision is known to be from before a restore of the store."""
+    cache = call.context.cache
+    if cache.is_former(revision):  # unless another server is ahead of this one
+        await cache.catch_up(timeout_s=READ_TIMEOUT_S)
+    return cache.is_former(revision)
 
 
 async def list_objects(call: RegistryCall, options: ListOptions, selection: Selection) -> Listed:
@@ -147,14 +156,12 @@ async def filtered(entries: Iterable[Entry], selection: Selection, limit: int) -
     """Return the first `limit` matching entries (0: all), yielding to the event loop at times."""
     if selection.is_everything:
         return list(entries)[: limit or None]
-    found = []
-    for number, entry in enumerate(entries, 1):
-        if selection.selects(entry):
+    found: list[Entry] = []
+    async for part in slices(entries, selection.cost):
+        for entry in filter(selection.selects, part):
             found.append(entry)
             if len(found) == limit:
-                break
-        if number % SLICE == 0:
-            await asyncio.sleep(0)
+                return found
     return found
 
 
@@ -166,17 +173,17 @@ async def _from_store(  # noqa: PLR0913, PLR0917  # the start key and the revisi
     after: str,
     revision: int,
 ) -> Listed:
+    if await is_former(call, revision):
+        raise expired(RESTORED)
     found: list[Entry] = []
     while True:
         page = await _page(call, options, prefix, after, revision)
-        entries = await served_entries(call, [entry_of(stored) for stored in page.items])
-        for position, entry in enumerate(entries):
-            if not selection.selects(entry):
-                continue
-            found.append(entry)
-            remaining = page.remaining + len(page.items) - position - 1
-            if len(found) == options.limit and remaining:
-                token = token_of(revision, entry.key.removeprefix(prefix))
+        entries = await served_entries(call, list(map(call.context.cache.shared, page.items)))
+        found += await filtered(entries, selection, options.limit and options.limit - len(found))
+        if found and len(found) == options.limit:
+            last = found[-1]
+            if remaining := page.remaining + len(entries) - entries.index(last) - 1:
+                token = token_of(revision, last.key.removeprefix(prefix))
                 count = remaining if selection.is_everything else None
                 meta = ListMeta(revision=revision, continue_token=token, remaining=count)
                 return Listed(found, meta)
@@ -190,9 +197,7 @@ async def _page(
 ) -> Page:
     store = call.context.store
     end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
-    limit = (
-        max(options.limit, STORE_PAGE) if options.label_selector else options.limit or STORE_PAGE
-    )
+    limit = STORE_PAGE if options.label_selector else min(options.limit or STORE_PAGE, STORE_PAGE)
     try:
         return await store.list(after, end, limit=limit, revision=revision)
     except Compacted:

@@ -4,7 +4,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from kvstore_kube.apiserver.registry import rules
-from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Entry, IndexFilter
+from kvstore_kube.apiserver.storage.entries import COPIES_PER_DECODING, Entry
+from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, IndexFilter
 from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.errors import bad_request
 from kvstore_kube.kube_api.field_selectors import (
@@ -50,6 +51,12 @@ class Selection:
         return self.fields.is_everything or self.fields.matches(
             lambda name: self._field(name, entry)
         )
+
+    def cost(self, entry: Entry) -> int:
+        """Return the cost of `selects`, for `slices`."""
+        if self.fields.is_everything or self.resource.api_version in entry.fields:
+            return entry.size // COPIES_PER_DECODING
+        return entry.size
 
     @property
     def wanted(self) -> IndexFilter:

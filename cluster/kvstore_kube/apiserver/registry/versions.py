@@ -6,7 +6,7 @@ from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry import rules
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
-from kvstore_kube.apiserver.storage.watch_cache import Change, Entry
+from kvstore_kube.apiserver.storage.entries import Change, Entry
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.crd.shaping import custom_loaded, custom_stored
 from kvstore_kube.kube_api.objects import JsonObject

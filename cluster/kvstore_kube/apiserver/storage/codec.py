@@ -6,8 +6,6 @@ resourceVersion is spliced in at the first `"metadata":{`. That sequence cannot 
 because only two strings precede it and quotes in strings are escaped.
 """
 
-from collections.abc import Iterable
-
 import msgspec
 
 from kvstore_kube.kube_api import protobuf
@@ -130,7 +128,16 @@ def _version(stored: bytes, at: int, revision: int) -> bytes:
     return b'"resourceVersion":"%d"%b' % (revision, b"" if stored[end : end + 1] == b"}" else b",")
 
 
-def list_bytes(kind: str, api_version: str, metadata: JsonObject, items: Iterable[bytes]) -> bytes:
-    """Return a list of encoded objects."""
-    head = encode({"kind": kind, "apiVersion": api_version, "metadata": metadata})
-    return b'%b,"items":[%b]}\n' % (head[:-1], b",".join(items))
+class _WithMetadata(msgspec.Struct):
+    metadata: msgspec.Raw
+
+
+_find_metadata = msgspec.json.Decoder(_WithMetadata).decode
+
+
+def partial_bytes(whole: bytes, api_version: str) -> bytes:
+    """Return the PartialObjectMetadata of an encoded object, whose other parts are only skipped."""
+    return b'{"kind":"PartialObjectMetadata","apiVersion":"%b","metadata":%b}' % (
+        api_version.encode(),
+        bytes(_find_metadata(whole).metadata),
+    )

@@ -6,18 +6,21 @@ server can use a real etcd. Only this module uses the store's client.
 
 import logging
 import re
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 
 from kvstore.base.clock import Clock
 from kvstore.client import (
     AsyncClient,
     AsyncWatch,
+    ClusterReplaced,
     Compacted,
     Delete,
     FutureRevision,
     Get,
+    Header,
     KeyValue,
     LeaseNotFound,
     ModRevision,
@@ -41,11 +44,13 @@ from kvstore_kube.apiserver.storage.encryption import Encryption
 __all__ = [
     "AsyncClient",
     "Compacted",
+    "Effects",
     "Exists",
     "FutureRevision",
     "Modified",
     "OutcomeUnknown",
     "Page",
+    "Replaced",
     "RpcError",
     "Store",
     "StoreWatch",
@@ -55,7 +60,9 @@ __all__ = [
     "Unavailable",
     "WatchBatch",
     "connect",
+    "is_full",
     "is_too_large",
+    "recording",
 ]
 
 logger = logging.getLogger(__name__)
@@ -66,6 +73,11 @@ _RELEASE = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 _ORDERED_SINCE = {(3, 4): (3, 4, 31), (3, 5): (3, 5, 13)}
 LEASE_SHARED_S = 60
 """Keys written within this interval share a lease, which limits the number of leases."""
+
+
+def is_full(failure: RpcError) -> bool:
+    """Whether the store has refused a write for lack of space."""
+    return failure.message == "etcdserver: mvcc: database space exceeded"
 
 
 def is_too_large(failure: RpcError) -> bool:
@@ -107,6 +119,41 @@ class Modified(Exception):
         self.current = current
 
 
+class Replaced(Unavailable):
+    """The store has another history than before, so what was read earlier no longer holds."""
+
+    message = "it was restored or replaced, and this server is loading it again"
+
+
+@dataclass(slots=True)
+class _History:
+    """One life of the store, between two restores."""
+
+    cluster_id: int | None = None
+    revision: int = 0
+    """The highest that any response has shown."""
+
+
+@dataclass(slots=True)
+class Effects:
+    """What one API request has done to the store; it may take several transactions."""
+
+    has_written: bool = False
+
+
+_effects: ContextVar[Effects | None] = ContextVar("effects", default=None)
+
+
+@contextmanager
+def recording(effects: Effects) -> Iterator[None]:
+    """Record the writes of the block, and of the tasks that it starts."""
+    token = _effects.set(effects)
+    try:
+        yield
+    finally:
+        _effects.reset(token)
+
+
 def connect(endpoints: str, *, tls: Tls | None = None) -> AsyncClient:
     """Return a client of the store; nothing is connected yet."""
     return AsyncClient(endpoints, tls=tls, timing=Timing())  # waits for a store that is starting
@@ -117,12 +164,17 @@ class Store:
 
     Values are passed and returned as JSON in clear, and whatever returns one may
     raise `Unreadable`. Only watches yield them as they are stored.
+
+    A response with another cluster ID, or from before an earlier response, shows a restore. That
+    calls `on_replaced`, and a read raises `Replaced`.
     """
 
     def __init__(
         self, client: AsyncClient, *, clock: Clock, encryption: Encryption | None = None
     ) -> None:
         self.encryption = encryption or Encryption()
+        self.on_replaced: Callable[[], None] = lambda: None
+        self._history = _History()
         self._client = client
         self._clock = clock
         self._lease_id = 0
@@ -134,7 +186,7 @@ class Store:
 
     async def revision(self) -> int:
         """Return a revision that covers every write acknowledged before the call."""
-        result = await self._client.range(COMPACT_KEY, count_only=True)
+        result = await self._read(self._client.range(COMPACT_KEY, count_only=True))
         return result.header.revision
 
     async def size_bytes(self) -> int:
@@ -154,8 +206,8 @@ class Store:
 
     async def get(self, key: str, *, revision: int = 0) -> Stored | None:
         """Return a key's value, either current or as of `revision`."""
-        found = await self._client.get(key, revision=revision)
-        return None if found is None else self._decrypted(found)
+        result = await self._read(self._client.range(key, revision=revision))
+        return self._decrypted(result.kvs[0]) if result.kvs else None
 
     async def list(
         self, start: str, end: str, *, limit: int = 0, revision: int = 0, decrypts: bool = True
@@ -170,7 +222,9 @@ class Store:
         """
         first, stored = start.encode(), self._decrypted if decrypts else _as_stored
         while True:
-            result = await self._client.range(between(first, end), limit=limit, revision=revision)
+            result = await self._read(
+                self._client.range(between(first, end), limit=limit, revision=revision)
+            )
             revision = revision or result.header.revision
             items = tuple(stored(kv) for kv in result.kvs if _is_text(kv.key))
             remaining = result.count - len(result.kvs)
@@ -206,7 +260,9 @@ class Store:
         Raises:
             Modified: it was written since, or deleted.
         """
-        result = await self._client.txn([ModRevision(key) == seen], [Delete(key)], [Get(key)])
+        result = await self._write(
+            self._client.txn([ModRevision(key) == seen], [Delete(key)], [Get(key)])
+        )
         if not result.succeeded:
             raise Modified(self._found(result.results[0]))
         return result.header.revision
@@ -219,8 +275,35 @@ class Store:
         watch = self._client.watch(
             prefix(start), start_revision=start_revision, previous=previous, progress_notify=True
         )
-        async with watch:
-            yield StoreWatch(watch)
+        history = self._history
+
+        def check(batch: WatchBatch) -> None:
+            if not self._continues(history, batch.header, floor=0):  # its member may lag
+                raise Replaced
+
+        try:
+            async with watch:
+                yield StoreWatch(watch, check)
+        except ClusterReplaced:
+            self._end(history)
+            raise
+
+    async def hold(self, key: str, value: bytes, *, ttl_s: int) -> tuple[int, int]:
+        """Write a key under a new lease; return the lease and the revision.
+
+        The value is not encrypted, since a key rotation would not rewrite it.
+        """
+        lease = (await self._client.grant(ttl_s)).lease_id
+        result = await self._write(self._client.txn([], [Put(key, value, lease=lease)]))
+        return lease, result.header.revision
+
+    async def renew(self, lease: int) -> bool:
+        """Renew a lease of `hold`; return whether it still exists."""
+        return await self._client.keep_alive_once(lease) > 0
+
+    async def release(self, lease: int) -> None:
+        """End a lease of `hold`, which deletes its key."""
+        await self._client.revoke(lease)
 
     async def compact_to(self, revision: int) -> None:
         """Compact the history before `revision`, unless it is already compacted."""
@@ -247,13 +330,45 @@ class Store:
             return False, 0, 0
         return False, response.kvs[0].version, int(response.kvs[0].value)
 
+    async def _read(self, request: Awaitable[RangeResult]) -> RangeResult:
+        history, floor = self._history, self._history.revision
+        result = await request
+        if not self._continues(history, result.header, floor):
+            raise Replaced
+        return result
+
+    async def _write(self, request: Awaitable[TxnResult]) -> TxnResult:
+        history, floor = self._history, self._history.revision
+        result = await request
+        if not self._continues(history, result.header, floor) and not result.succeeded:
+            raise Replaced
+        if result.succeeded and (effects := _effects.get()) is not None:
+            effects.has_written = True
+        return result
+
+    def _continues(self, history: _History, header: Header, floor: int) -> bool:
+        """Note a response; return whether `history`, at `floor` before the request, goes on."""
+        if history.cluster_id in (None, header.cluster_id) and header.revision >= floor:
+            history.cluster_id = header.cluster_id
+            history.revision = max(history.revision, header.revision)
+        else:
+            self._end(history)
+        return history is self._history
+
+    def _end(self, history: _History) -> None:
+        if history is self._history:
+            self._history = _History()
+            self.on_replaced()
+
     async def _put(self, key: str, value: bytes, *, seen: int, ttl_s: int) -> TxnResult:
         value = self.encryption.encrypt(key, value)
         while True:
             lease = await self._shared_lease(ttl_s) if ttl_s else 0
             put, otherwise = Put(key, value, lease=lease), [Get(key)] if seen else []
             try:
-                return await self._client.txn([ModRevision(key) == seen], [put], otherwise)
+                return await self._write(
+                    self._client.txn([ModRevision(key) == seen], [put], otherwise)
+                )
             except LeaseNotFound:  # it was revoked, or expired while this server was paused
                 self._lease_until = 0.0
 
@@ -277,8 +392,9 @@ class Store:
 class StoreWatch:
     """A watch on the store."""
 
-    def __init__(self, watch: AsyncWatch) -> None:
+    def __init__(self, watch: AsyncWatch, check: Callable[[WatchBatch], None]) -> None:
         self._watch = watch
+        self._check = check
 
     async def batches(self) -> AsyncIterator[WatchBatch]:
         """Yield whole revisions; a batch without events shows the watch's progress.
@@ -287,6 +403,7 @@ class StoreWatch:
             Compacted: the next changes are compacted.
         """
         async for batch in self._watch.batches():
+            self._check(batch)
             events = tuple(event for event in batch.events if _is_text(event.kv.key))
             yield batch if len(events) == len(batch.events) else replace(batch, events=events)
 

@@ -9,6 +9,8 @@ collection is a range of one partition's sorted keys.
 
 The window lets a watch start at a recent revision. `endpoints.watching` reads older changes from
 the store's history.
+
+The cache belongs to one history of the store. A restore expires all watchers, and loads it again.
 """
 
 import asyncio
@@ -20,17 +22,18 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from kvstore_kube.apiserver.storage.codec import Unreadable, decode
+from kvstore_kube.apiserver.storage.codec import Unreadable
 from kvstore_kube.apiserver.storage.encryption import PREFIX
+from kvstore_kube.apiserver.storage.entries import Change, Entry, LockedEntry, entry_of
 from kvstore_kube.apiserver.storage.store import (
     Compacted,
+    Replaced,
     RpcError,
     Store,
     Stored,
     Unavailable,
     WatchBatch,
 )
-from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.protobuf import MAGIC
 
 logger = logging.getLogger(__name__)
@@ -62,98 +65,6 @@ class CacheBehind(Unavailable):
         super().__init__(f"at revision {revision} of {wanted}")
         self.wanted = wanted
         """The revision of the store."""
-
-
-class Entry:
-    """One object: its stored bytes, and the revision that wrote them. Shared, and never changed."""
-
-    __slots__ = ("_labels", "fields", "key", "revision", "value")
-
-    def __init__(self, key: str, value: bytes, revision: int) -> None:
-        self.key = key
-        self.value = value
-        self.revision = revision
-        self._labels: dict[str, str] | None = None
-        self.fields: dict[str, dict[str, str]] = {}
-        """The selectable fields by apiVersion, computed on first use."""
-
-    def decoded(self) -> JsonObject:
-        """Return a new copy of the object, without resourceVersion."""
-        return decode(self.value)
-
-    @property
-    def labels(self) -> dict[str, str]:
-        """The object's labels."""
-        if self._labels is None:
-            found = self.decoded()["metadata"].get("labels")
-            self._labels = found if isinstance(found, dict) else {}
-        return self._labels
-
-    @property
-    def size(self) -> int:
-        """The size of the object in bytes."""
-        return len(self.value)
-
-    def at(self, revision: int) -> "Entry":
-        """Return the same object with another revision, such as that of its deletion."""
-        return Entry(self.key, self.value, revision)
-
-
-class LockedEntry(Entry):
-    """An object that cannot be decrypted or decoded. It exists, but whatever reads it fails.
-
-    So no list, watch or admission plugin can take it for deleted.
-    """
-
-    __slots__ = ("_store", "_stored")
-
-    def __init__(self, key: str, stored: bytes, revision: int, store: Store) -> None:
-        self.key, self.revision, self._labels, self.fields = key, revision, None, {}
-        self._stored = stored
-        self._store = store
-
-    @property
-    def value(self) -> bytes:  # type: ignore[override]  # no entry is ever changed
-        """Raises Unreadable, unless a reload of the configuration has brought the key."""
-        return self._store.readable(self.key, self._stored)
-
-    def check_key(self) -> None:
-        """Raise Undecryptable if what is missing is its encryption key."""
-        self._store.encryption.decrypt(self.key, self._stored)
-
-    @property
-    def size(self) -> int:
-        """The size of the stored value in bytes."""
-        return len(self._stored)
-
-    def at(self, revision: int) -> Entry:
-        """Return the same object with another revision."""
-        return LockedEntry(self.key, self._stored, revision, self._store)
-
-
-class Change:
-    """One write or deletion of a key. For a deletion, `entry` is the last value."""
-
-    __slots__ = ("chunks", "entry", "is_delete", "lines", "previous")
-
-    def __init__(self, entry: Entry, previous: Entry | None, *, is_delete: bool) -> None:
-        self.entry = entry
-        self.previous = previous
-        self.is_delete = is_delete
-        self.lines: dict[object, bytes] = {}
-        """The encoded event by form, so that all watchers share one encoding."""
-        self.chunks: dict[str, bytes] = {}
-        """The HTTP chunk to send, by `Presenter.view`; empty if the event is filtered out."""
-
-    @property
-    def revision(self) -> int:
-        """The revision of the change."""
-        return self.entry.revision
-
-    @property
-    def size(self) -> int:
-        """The size of the object in bytes."""
-        return self.entry.size
 
 
 class IndexFilter(NamedTuple):
@@ -334,7 +245,12 @@ class WatchCache:
 
     def __init__(self, store: Store, *, root: str) -> None:
         self.revision = 0
+        self.history = 0
+        """Counts the restores of the store after which the cache was loaded again."""
+        self.is_obsolete = False
+        """Whether the contents are from before a restore, so that nothing may rely on them."""
         self.is_ready = asyncio.Event()
+        """Set while the contents are of the store's present history."""
         self._store = store
         self._root = root
         self._partitions: dict[str, Partition] = {}
@@ -343,6 +259,10 @@ class WatchCache:
         self._request_progress: Callable[[], None] = _nothing
         self._progress_requested_at = -PROGRESS_PAUSE_S
         self._loaded_at = 0
+        self._history_start = 0
+        """The revision at which the present history was first loaded."""
+        self._former_end = 0
+        """The highest revision of the histories before it."""
         self._progress_delay_s = PROGRESS_DELAY_S
 
     # --- reading ---
@@ -355,6 +275,21 @@ class WatchCache:
             return Entry(key, self._store.readable(key, stored), revision)
         except Unreadable:
             return LockedEntry(key, stored, revision, self._store)
+
+    def shared(self, stored: Stored) -> Entry:
+        """Return an entry for what the store has returned: the cached one, if it is the same."""
+        entry = self.get(stored.key)
+        if type(entry) is Entry and (entry.revision, entry.value) == (
+            stored.revision,
+            stored.value,
+        ):
+            return entry
+        return entry_of(stored)
+
+    def is_former(self, revision: int) -> bool:
+        """Whether this server can have shown `revision` before a restore, but not since."""
+        is_present = self._history_start <= revision <= self.revision and not self.is_obsolete
+        return 0 < revision <= self._former_end and not is_present
 
     def locked(self) -> list[LockedEntry]:
         """Return the objects that were unreadable when they arrived."""
@@ -391,10 +326,10 @@ class WatchCache:
         end = bisect_left(partition.keys, prefix[:-1] + chr(ord(prefix[-1]) + 1))
         return max(0, end - bisect_left(partition.keys, max(after, prefix)))
 
-    def changed(self, prefix: str) -> int:
-        """Return the revision of the last change in this prefix's partition."""
+    def changed(self, prefix: str) -> tuple[int, int]:
+        """Return a value that differs after every change in this prefix's partition."""
         partition = self._partitions.get(self._partition_name(prefix))
-        return partition.changed if partition else 0
+        return self.history, partition.changed if partition else 0
 
     async def wait_until(self, revision: int, *, timeout_s: float) -> bool:
         """Wait for the cache to reach `revision`; return False on timeout."""
@@ -425,10 +360,12 @@ class WatchCache:
         """Wait until the cache covers every write acknowledged so far; return its revision.
 
         Raises:
-            Unavailable: the store is unreachable.
+            Unavailable: the store is unreachable, or has just been restored.
             CacheBehind: the cache did not reach the store's revision in time.
         """
         wanted = await self._store.revision()
+        if self.is_obsolete:
+            raise Replaced
         if not await self.wait_until(wanted, timeout_s=timeout_s):
             raise CacheBehind(self.revision, wanted)
         return self.revision
@@ -470,6 +407,20 @@ class WatchCache:
     async def run(self) -> None:
         """List and watch the store until cancelled. Each relist terminates all watchers."""
         while True:
+            async with asyncio.TaskGroup() as tasks:
+                following = tasks.create_task(self._list_and_watch())
+                self._store.on_replaced = partial(self._abandon, following)
+
+    def _abandon(self, following: asyncio.Task[None]) -> None:
+        logger.warning("the store was restored or replaced; relisting, and expiring all watches")
+        following.cancel()
+        self.is_obsolete = True
+        self.is_ready.clear()
+        self._former_end = max(self._former_end, self.revision)
+        self.end_watchers()
+
+    async def _list_and_watch(self) -> None:
+        while True:
             try:
                 is_ordered = await self._store.has_ordered_progress()
                 self._progress_delay_s = (
@@ -478,7 +429,7 @@ class WatchCache:
                 await self._load()
                 await self._follow()
             except Compacted:
-                logger.warning("the store was compacted past the cache; relisting")
+                logger.warning("the store no longer has the cache's next changes; relisting")
             except RpcError as failure:
                 logger.warning("cannot watch the store", extra={"failure": str(failure)})
                 await asyncio.sleep(RETRY_PAUSE_S)
@@ -503,6 +454,10 @@ class WatchCache:
         self.end_watchers()
         self._partitions = partitions
         self._loaded_at = revision
+        if self.is_obsolete:
+            self.revision = self._history_start = revision
+            self.history += 1
+            self.is_obsolete = False
         self._advance(revision)
         self.is_ready.set()
 
@@ -554,8 +509,3 @@ class WatchCache:
 
 def _nothing() -> None:
     """Stand in for `request_progress` while the store is not being watched."""
-
-
-def entry_of(stored: Stored) -> Entry:
-    """Return a stored value as an entry."""
-    return Entry(stored.key, stored.value, stored.revision)

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache, partial
+from itertools import count
 
 from kvstore_kube.kube_api.catalogue import READ_WRITE, SCALE
 from kvstore_kube.kube_api.crd.embedded import with_type_meta
@@ -56,6 +57,8 @@ class CustomResource(Resource):
     """The warning for clients if the version is deprecated."""
     generation: int = 0
     """The CRD's generation, which increases when its schemas or conversion change."""
+    serial: int = field(default_factory=count().__next__, compare=False, repr=False)
+    """Identifies this reading of the CRD. A generation recurs after a restore or a re-creation."""
     is_terminating: bool = False
     """Whether the CRD is being deleted, which forbids creating objects."""
     conversion: JsonObject = field(default_factory=dict)

@@ -50,7 +50,10 @@ from kvstore_kube.apiserver.registry.strategies.generations import (
     EmptinessStrategy,
     PriorityClassStrategy,
 )
-from kvstore_kube.apiserver.registry.strategies.node_support import NetworkPolicyStrategy
+from kvstore_kube.apiserver.registry.strategies.node_support import (
+    MigrationStrategy,
+    NetworkPolicyStrategy,
+)
 from kvstore_kube.apiserver.registry.strategies.pod_certificates import PodCertificateStrategy
 from kvstore_kube.apiserver.registry.strategies.pods import PodStrategy
 from kvstore_kube.apiserver.registry.strategies.services import ServiceStrategy
@@ -101,6 +104,7 @@ _BY_RESOURCE: Mapping[tuple[str, str], Strategy] = {
     ("resource.k8s.io", "resourceclaimtemplates"): ClaimTemplateStrategy(),
     ("resource.k8s.io", "resourceslices"): SliceStrategy(),
     ("storage.k8s.io", "csidrivers"): DriverStrategy(),
+    ("storagemigration.k8s.io", "storageversionmigrations"): MigrationStrategy(),
     ("scheduling.k8s.io", "priorityclasses"): PriorityClassStrategy(),
     ("networking.k8s.io", "networkpolicies"): NetworkPolicyStrategy(),
     ("admissionregistration.k8s.io", "mutatingwebhookconfigurations"): EmptinessStrategy(),

@@ -1,10 +1,11 @@
-"""Warns of what kvstore's own nodes ignore in NetworkPolicies and Services.
+"""Warns of what kvstore's own nodes and controllers ignore.
 
-Their kubelets mark the Node. Without such a Node, the server answers as kube-apiserver does.
+Their kubelets mark the Node. Without such a Node, NetworkPolicies and Services get no warnings.
 """
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies.generations import EmptinessStrategy
+from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.built_in import NODES
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.own_nodes import NETWORK_ANNOTATION, SHARED_NETWORK
@@ -27,6 +28,17 @@ class NetworkPolicyStrategy(EmptinessStrategy):
                 "NetworkPolicies are not enforced on this cluster's nodes: that needs"
                 " `kvstore local up --network namespaces`, without --no-node-namespaces"
             )
+
+
+class MigrationStrategy(Strategy):
+    """Warns that a StorageVersionMigration needs a controller that kvstore lacks."""
+
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
+        """Add that warning, even without nodes: a key rotation may rely on the migration."""
+        call.warnings.append(
+            "kvstore's controllers do not act on StorageVersionMigrations: unless"
+            " kube-controller-manager runs, rewrite the objects with `kubectl replace`"
+        )
 
 
 def warn_of_ignored_fields(call: RegistryCall, service: JsonObject, old: JsonObject | None) -> None:
