@@ -2,11 +2,14 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from random import Random
 
 from google.protobuf.message import Message
 
+from kvstore.base.cluster_version import NEWEST_VERSION
+from kvstore.base.errors import RequestRefused
 from kvstore.base.ids import MemberId, Term
 from kvstore.base.limits import KIB, Limits
 from kvstore.raft.consensus import Membership
@@ -120,6 +123,18 @@ class Cluster:
     async def settle(self) -> None:
         """Wait until all members serve, follow one leader, and have its log committed."""
         while not self.is_settled():  # noqa: ASYNC110  # polling virtual time costs nothing
+            await asyncio.sleep(_SETTLE_POLL_S)
+
+    async def raise_version(self) -> None:
+        """Bring all members to the newest cluster version. They start at the first."""
+
+        def ask(leader: Machine) -> None:
+            with suppress(RequestRefused):  # until all members have published what they support
+                leader.node.versions.request(NEWEST_VERSION, lambda _: None)
+
+        while any(machine.node.versions.version < NEWEST_VERSION for machine in self.machines):
+            if (leader := self.leader) is not None:
+                leader.post(0.0, ask, leader)
             await asyncio.sleep(_SETTLE_POLL_S)
 
     def is_settled(self) -> bool:

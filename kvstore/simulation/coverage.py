@@ -4,6 +4,7 @@ import atexit
 import sys
 from collections import Counter
 
+from kvstore.simulation import shared_state
 from kvstore.simulation.call_sites import CallSite
 from kvstore.simulation.faults import Fault, Plan
 from kvstore.simulation.world import Run
@@ -20,6 +21,8 @@ class Coverage:
         self.has_failed = False
         self.given_up: list[Plan] = []
         """Plans in which an outage outlasted a deadline of the program, which then raised."""
+        self.shared_state: list[str] = []
+        self._restarts: Counter[str] = Counter()
         self._virtual_s = 0.0
         self._faults: Counter[Fault] = Counter()
         self._longest_s = 0.0
@@ -38,6 +41,7 @@ class Coverage:
         durations_s = [fault.duration_s for fault in faults if fault.kind not in Fault.CLOCKS]
         self._longest_s = max([self._longest_s, *durations_s])
         self._renewals += len(run.renewals)
+        self._restarts.update(run.restarts)
         self._expiries += run.expiries
         self._refused += sum(trigger.is_refused for trigger in run.triggers)
         self._succeeded += sum(trigger.has_succeeded for trigger in run.triggers)
@@ -60,6 +64,9 @@ class Coverage:
             f"call sites: faults hit {len(self._hit_sites)} of {len(self._sites)};"
             f" {len(self._sites - self._calm_sites)} ran only after a fault",
         ]
+        if causes := [f"{count} after {cause}" for cause, count in self._restarts.most_common()]:
+            lines.append(f"restarts: {', '.join(causes)}")
+        lines += shared_state.described(self.shared_state)
         if missed := self._sites - self._hit_sites:
             lines.append(f"no fault reached: {_listed(missed)}")
         if refused := self._sites - self._served_sites:

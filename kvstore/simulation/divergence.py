@@ -1,12 +1,11 @@
 """Guesses why two runs of one plan differ."""
 
-import itertools
 import re
 import sys
-from collections import deque
 from collections.abc import Callable, Iterator
 from types import ModuleType
 
+from kvstore.simulation.shared_state import summary
 from kvstore.simulation.world import Run
 
 _TOOLS = frozenset({"kvstore", "kvstore_kube", "_pytest", "hypothesis", "time_machine", "google"})
@@ -50,14 +49,6 @@ def _globals() -> Iterator[tuple[str, object]]:
         for attribute, value in list(vars(module).items()):
             if issubclass(type(value), type) and value.__module__ == name:
                 for field, held in list(vars(value).items()):
-                    yield f"{name}.{attribute}.{field}", _summary(held)
+                    yield f"{name}.{attribute}.{field}", summary(held)
             elif not attribute.startswith("__"):
-                yield f"{name}.{attribute}", _summary(value)
-
-
-def _summary(value: object) -> object:
-    if type(value) in {int, float, str, bytes, bool, itertools.count}:
-        return repr(value)
-    if issubclass(type(value), list | dict | set | deque):
-        return len(value)  # type: ignore[arg-type]
-    return None
+                yield f"{name}.{attribute}", summary(value)

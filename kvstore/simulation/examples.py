@@ -87,6 +87,7 @@ class ExampleSearch:
         is_first = self._examples == 1
         seed = DOZING_SEED_MIN + self._examples
         calm = run_calmly(run, needs_requests=False) if is_first else run(seed)
+        self._campaign.coverage.shared_state += calm.shared_state
         if calm.error is not None:
             return calm
         if self._campaign.faults and all(trigger.is_refused for trigger in calm.triggers):

@@ -18,7 +18,7 @@ SIMULATED = ~(
     Fault.DEAF_MEMBER | Fault.MUTE_MEMBER | Fault.BRIDGE | Fault.FULL_DISK | Fault.SKEW_MEMBER
 )
 """The faults that a plan can have. The others test the store rather than its users."""
-OF_A_WORKER = Fault.WORKERS | Fault.CLOCKS | Fault.REVOKE_LEASE
+OF_A_WORKER = Fault.WORKERS | Fault.CLOCKS | Fault.REVOKE_LEASE | Fault.DROP_CONNECTIONS
 """The faults that hit one worker, apart from those of its requests and watches."""
 
 _WITHOUT_END = OF_A_WORKER & ~Fault.WORKERS

@@ -339,6 +339,9 @@ class Injector:
             return "is paused", worker.pause()
         if kind is Fault.DISCONNECT_WORKER:
             return "is disconnected", worker.disconnect()
+        if kind is Fault.DROP_CONNECTIONS:
+            worker.drop_connections()
+            return "has its connections dropped silently", None
         if kind is Fault.KILL_WORKER:
             restart = worker.kill()
             return ("is killed", None) if worker.is_done else ("is killed, and down", restart)

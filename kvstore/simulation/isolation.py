@@ -1,7 +1,7 @@
 """Keeps the real world out of a simulation, so that a seed replays it.
 
 What can be simulated is: clocks, threads, locks, stream sockets and gRPC channels are the `fakes`,
-and `random`, `secrets`, `uuid` and `os.urandom` follow the seed. The host name is the worker's.
+and `random`, `secrets`, `uuid` and `os.urandom` follow the seed. A worker has its own identity.
 What cannot be is refused: other sockets, subprocesses, writes to files.
 
 Other threads, such as those of the test runner, and modules that are being imported are exempt.
@@ -12,11 +12,9 @@ import gc
 import logging
 import os
 import random
-import socket
 import sys
 import uuid
 import warnings
-import zlib
 from collections.abc import Iterator
 from functools import cache
 from multiprocessing.process import BaseProcess
@@ -26,12 +24,13 @@ from typing import Any
 from kvstore.client import compatibility, request_ids, sync_connection
 from kvstore.client.sync_channel import open_channel
 from kvstore.simulation.fakes import (
-    aiohttp_client,
+    asyncio_library,
     blocking_sockets,
     clock,
     native_libraries,
     patches,
     polling,
+    process_library,
     thread_library,
 )
 from kvstore.simulation.fakes.loop import VirtualLoop
@@ -79,11 +78,6 @@ def _urandom(size: int) -> bytes:
     return _entropy[0].randbytes(size)
 
 
-def _hostname() -> str:
-    assert here.loop is not None
-    return here.loop.current_process.name
-
-
 def _open_channel(*args: Any, use_grpcio: bool) -> object:
     return open_channel(*args, use_grpcio=use_grpcio and here.loop is None)
 
@@ -93,10 +87,10 @@ _REFERENCES = References(
         *clock.REPLACEMENTS,
         *thread_library.REPLACEMENTS,
         *blocking_sockets.REPLACEMENTS,
+        *asyncio_library.REPLACEMENTS,
+        *process_library.REPLACEMENTS,
         *polling.REPLACEMENTS,
         (os.urandom, either(os.urandom, _urandom)),
-        (uuid.getnode, either(uuid.getnode, lambda: zlib.crc32(_hostname().encode()))),
-        (socket.gethostname, either(socket.gethostname, _hostname)),
     )
 )
 
@@ -107,7 +101,8 @@ def _patches() -> list[Patch]:
         *thread_library.patches(),
         *blocking_sockets.PATCHES,
         *polling.PATCHES,
-        *aiohttp_client.patches(),
+        *asyncio_library.patches(),
+        *process_library.PATCHES,
         *native_libraries.PATCHES,
         (uuid, "_generate_time_safe", None),  # so that `uuid1` uses the functions above
         (uuid, "_last_timestamp", None),

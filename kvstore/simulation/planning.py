@@ -257,7 +257,7 @@ class Planner:
 
     def _duration(self, kind: Fault, moment: Moment, rng: Random) -> float:
         durations = self.durations
-        if kind is Fault.REVOKE_LEASE:
+        if kind in Fault.REVOKE_LEASE | Fault.DROP_CONNECTIONS:
             return 0.0
 
         def until_a_request(rng: Random) -> float:

@@ -14,6 +14,7 @@ from kvstore.simulation import coverage, hypothesis_hooks
 from kvstore.simulation.campaign import Campaign
 from kvstore.simulation.examples import ExampleSearch
 from kvstore.simulation.faults import SIMULATED, Fault, Plan
+from kvstore.simulation.recorded import replay_variants
 from kvstore.simulation.shrinking import shrink
 from kvstore.simulation.verdicts import REPLAY_VARIABLE, raise_if_failed, replay_plan, run_calmly
 from kvstore.simulation.world import TIME_LIMIT_S, Run, World, simulate
@@ -180,12 +181,14 @@ def _function(test: Test, options: _Options) -> Callable[..., None]:
         run = functools.partial(
             simulate, call, members=options.members, time_limit=options.time_limit
         )
-        if replayed := os.environ.get(REPLAY_VARIABLE):
-            replay_plan(Plan.parse(replayed), run, detect_real_clocks=True, warns=not is_example)
-            return
-        for plan in options.pinned:
-            replay_plan(plan, run, detect_real_clocks=False, warns=not is_example)
         seeds = _number(SEEDS_VARIABLE, "a number of runs", lambda: options.seeds)
+        replayed = os.environ.get(REPLAY_VARIABLE)
+        for plan in [Plan.parse(replayed)] if replayed else options.pinned:
+            replay_plan(plan, run, detect_real_clocks=bool(replayed), warns=not is_example)
+            if not is_example:
+                replay_variants(plan, run, options.campaign(), fails=seeds > 0)
+        if replayed:
+            return
         if not is_example:
             _search(name, options.campaign(), run, seeds)
             return
@@ -240,6 +243,7 @@ def _search(name: str, campaign: Campaign, run: Callable[..., Run], seeds: int) 
     calm = run_calmly(run, needs_requests=bool(campaign.faults))
     if not seeds:
         return
+    campaign.coverage.shared_state = calm.shared_state
     saved = hypothesis_hooks.SavedPlans(name)
     for plan in filter(campaign.allows, saved):
         raise_if_failed(campaign.judged(run, plan), run)

@@ -34,7 +34,6 @@ class TaskFailures:
         self._log = log
         self._is_worker = is_worker
         self._raised_at_s: dict[asyncio.Task[Any], float] = {}
-        self._inner_tasks: list[asyncio.Task[Any]] = []
         self.cut_short: BaseException | None = None
         """The failed assertion that the process was handling when it was killed."""
         process.task_created = self._watch
@@ -48,7 +47,7 @@ class TaskFailures:
         Args:
             is_interrupted: whether the process might have awaited its tasks later.
         """
-        for task in (*self._process.tasks, *self._inner_tasks):
+        for task in (*self._process.tasks, *self._process.inner_tasks):
             if not task._log_traceback or (error := _error_of(task)) is None:  # noqa: SLF001
                 continue
             is_abandoned = is_interrupted or getattr(task, "was_canceled_late", False)
@@ -69,7 +68,7 @@ class TaskFailures:
             task.add_done_callback(self._ended, context=self._loop.kernel.context)
 
     def _watch_inner(self, task: asyncio.Task[Any]) -> None:
-        self._inner_tasks.append(task)
+        self._process.inner_tasks.append(task)
         task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
@@ -80,9 +79,7 @@ class TaskFailures:
 
     def _interrupted(self, error: BaseException | None) -> None:
         """Fail the run if a kill has cut short the cleanup after a failed assertion."""
-        while error is not None and not _is_assertion(error):
-            error = error.__context__
-        if error is not None and self._is_worker:
+        if (error := assertion_behind(error)) is not None and self._is_worker:
             self._log(self._process.name, f"had raised {type(error).__name__}")
             self.cut_short = error
             self._loop.failed(error)
@@ -104,8 +101,16 @@ class TaskFailures:
 
 
 def _error_of(task: asyncio.Task[Any]) -> BaseException | None:
-    """Return a task's exception without marking it as retrieved."""
-    return task._exception  # noqa: SLF001
+    """Return a task's exception without marking it as retrieved. An exit is judged elsewhere."""
+    error = task._exception  # noqa: SLF001
+    return None if isinstance(error, SystemExit) else error
+
+
+def assertion_behind(error: BaseException | None) -> BaseException | None:
+    """Return the failed assertion that an exception is, or that was being handled when it came."""
+    while error is not None and not _is_assertion(error):
+        error = error.__context__
+    return error
 
 
 def _is_assertion(error: BaseException) -> bool:

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Callable
 from itertools import zip_longest
 
-from kvstore.simulation import hypothesis_hooks, log_records
+from kvstore.simulation import hypothesis_hooks, log_records, shared_state
 from kvstore.simulation.divergence import likely_cause
 from kvstore.simulation.errors import NotSimulated, SimulationFailed
 from kvstore.simulation.explanation import explained
@@ -19,6 +19,10 @@ REPLAY_VARIABLE = "KVSTORE_REPLAY"
 _REPLAY_HINT = (
     "If it failed with the same code, the likely cause is the order of a set of strings, which"
     " differs between processes: set PYTHONHASHSEED=1 for both the search and the replay."
+)
+_HASH_HINT = (
+    "If the code or a library iterates over a set of strings, another process needs the same hash"
+    " seed: search again with PYTHONHASHSEED=1."
 )
 _CLOCK_HINT = "If it is the test that compares the workers' times, let it use world.now."
 
@@ -47,6 +51,13 @@ def run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
     calm = run(0, detect_real_clocks=True)
     raise_if_failed(calm, run)
     check_replay(calm, run(0), run)
+    is_calm = not any(entry.is_fault for entry in calm.timeline)
+    if crashes := [cause for cause in calm.restarts if cause.isidentifier() and is_calm]:
+        warnings.warn(
+            f"a worker was restarted after {crashes[0]}, even without faults, so the test"
+            " may check nothing. To see the exception, start it without restart=",
+            stacklevel=1,
+        )
     if needs_requests and not calm.triggers:
         raise SimulationFailed(
             "no worker sent a request, so no fault could be injected. Pass the code under test to"
@@ -97,7 +108,8 @@ def raise_if_failed(result: Run, run: Callable[..., Run]) -> None:
     if result.error is None:
         return
     raise_if_no_verdict(result)
-    check_replay(result, run(result.plan, detect_real_clocks=True), run)
+    again = run(result.plan, detect_real_clocks=True)
+    check_replay(result, again, run)
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
     command = f"pytest {shlex.quote(test)}" if test else "<your command>"
     if (hash_seed := os.environ.get("PYTHONHASHSEED", "")).isdecimal():
@@ -109,6 +121,9 @@ def raise_if_failed(result: Run, run: Callable[..., Run]) -> None:
     ]
     if hypothesis_hooks.is_in_example():
         replay.append("The plan fits the example that Hypothesis prints: add that with @example.")
+    if not hash_seed.isdecimal():
+        replay.append(_HASH_HINT)
+    replay += (f"\nState {line}" for line in shared_state.described(again.shared_state))
     raise SimulationFailed(_report(result, replay), result.plan) from result.error
 
 

@@ -4,38 +4,43 @@ import asyncio
 import inspect
 import itertools
 import math
-import warnings
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
+from types import FrameType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from kvstore.base.key_range import KeyRange
-from kvstore.client import AsyncClient, Client, Event, Text, decoding
+from kvstore.client import AsyncClient, Client, Event, Text, decoding, request_ids
 from kvstore.client.keys import encoded
 from kvstore.simulation import log_records, lost_traffic, timeline
 from kvstore.simulation.blocking_methods import for_caller
 from kvstore.simulation.errors import TimeLimitExceeded
+from kvstore.simulation.fakes import patches
+from kvstore.simulation.fakes.asyncio_library import close_inner_tasks
 from kvstore.simulation.fakes.clock import clock_detector
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START, Simulator
+from kvstore.simulation.fakes.socket_loop import SocketLoop
 from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.fakes.threads import MAIN_THREAD, wait_for
 from kvstore.simulation.faults import OF_A_WORKER, SIMULATED, Fault, Plan, PlannedFault
 from kvstore.simulation.forking_clients import ForkingAsyncClient, ForkingClient
 from kvstore.simulation.injector import Injector
 from kvstore.simulation.isolation import isolated
+from kvstore.simulation.shared_state import SharedState
 from kvstore.simulation.task_failures import TaskFailures
 from kvstore.simulation.triggers import Trigger
 from kvstore.simulation.watchdog import thread_stacks
-from kvstore.simulation.workers import Job, Worker
+from kvstore.simulation.workers import Job, Restart, Worker
 from kvstore.wire.pb import kv_pb2
 
 Result = TypeVar("Result")
 
 TIME_LIMIT_S = 600.0
 LATENCIES_S = ((0.0001, 0.002), (0.0005, 0.01), (0.001, 0.04))
+_ASYNC_METHODS = frozenset({"run", "heal", "use_request_ids"})
 _EVENTS_PER_SWITCH = 4
 """What it costs to resume a thread."""
 _LANDING_S = 0.2
@@ -56,9 +61,9 @@ class World:
     if not TYPE_CHECKING:  # or else a type checker would accept any attribute
 
         def __getattribute__(self, name: str) -> Any:
-            """Make `run` and `heal` block in a plain function."""
+            """Make the async methods block in a plain function."""
             attribute = super().__getattribute__(name)
-            return for_caller(attribute) if name in {"run", "heal"} else attribute
+            return for_caller(attribute) if name in _ASYNC_METHODS else attribute
 
     @property
     def now(self) -> float:
@@ -88,21 +93,35 @@ class World:
         """Like `client`, but return a `Client`, for plain functions."""
         return ForkingClient(self.loop, **{"endpoints": self._next_endpoints(), **options})
 
+    async def use_request_ids(self) -> None:
+        """Let kvstore's clients resend writes, which are applied once, as on a real kvstore.
+
+        By default a lost response is an unknown outcome, as on etcd. Call it before workers start.
+        """
+        await self.injector.cluster.raise_version()
+        patches.apply([(request_ids, "are_used", lambda: True)], self.injector.cleanup)
+
     def _next_endpoints(self) -> tuple[str, ...]:
         first = next(self._clients) % len(self.endpoints)
         return self.endpoints[first:] + self.endpoints[:first]
 
     # --- workers
 
-    def start(self, job: Job[Result], *, name: str | None = None) -> Worker[Result]:
+    def start(
+        self, job: Job[Result], *, name: str | None = None, restart: Restart = False
+    ) -> Worker[Result]:
         """Start a worker in the background. An exception in it fails the test.
 
         Args:
             job: a coroutine, or an async or plain function without arguments. After
                 `Fault.KILL_WORKER`, a function is called again.
             name: its name in the timeline; by default w1, w2, ...
+            restart: call the function again a second after it exits or raises, as a supervisor
+                would. A failed assertion still fails the test. Pass a function of an exception
+                to restart only after some.
         """
         _check_job(job)
+        _check_restart(job, restart)
         if inspect.iscoroutine(job) and any(job is each.job for each in self.injector.workers):
             raise ValueError(
                 f"the coroutine {job.__qualname__}() is already a worker's job, and can run only"
@@ -115,6 +134,7 @@ class World:
             name=name or f"w{number}",
             rng=Random(f"{self._seed}/{number}"),
             log=self.injector.log,
+            restart=restart,
         )
         self.injector.add_worker(worker)
         return worker
@@ -232,6 +252,17 @@ def _check_job(job: object) -> None:
     raise TypeError(f"a job is a coroutine or a function, not {type(job).__name__}. {advice}")
 
 
+def _check_restart(job: object, restart: object) -> None:
+    if isinstance(restart, type) or not (isinstance(restart, bool) or callable(restart)):
+        raise TypeError(
+            "restart is True, False or a function such as `lambda error: isinstance(error,"
+            f" OSError)`, not {restart!r}"
+        )
+    if restart and inspect.iscoroutine(job):
+        job.close()
+        raise TypeError("a coroutine cannot be restarted, so pass a function: partial(main, ...)")
+
+
 @dataclass(frozen=True, slots=True)
 class Run:
     """What happened in one run of a test."""
@@ -258,6 +289,10 @@ class Run:
     healed_at_s: float = math.inf
     """When the test last ended all faults, if it has started no worker since."""
     logs: list[log_records.Placed] = field(default_factory=list)
+    restarts: list[str] = field(default_factory=list)
+    """The `Worker.restarts` of all workers."""
+    shared_state: list[str] = field(default_factory=list)
+    """The globals that workers share, unlike processes. It needs `detect_real_clocks`."""
 
     @property
     def digest(self) -> str:
@@ -290,9 +325,10 @@ def simulate(
     errors: list[BaseException] = []
     sim = Simulator(plan.seed)
     latency_s = LATENCIES_S[plan.seed % len(LATENCIES_S)]
-    loop = NetworkLoop(sim, errors.append, latency_s)  # type: ignore[abstract]  # see `_refusal`
+    loop = SocketLoop(sim, errors.append, latency_s)  # type: ignore[abstract]  # see `_refusal`
+    shared = SharedState(loop)
     if detect_real_clocks:
-        loop.profiler = clock_detector(errors.append)
+        loop.profiler = _profiler(loop, shared)
     main = Process("test", Random(f"{plan.seed}/0"), is_user_code=True)
     injector = Injector(loop, members, plan)
     failures = TaskFailures(loop, main, injector.log, is_worker=False)
@@ -325,27 +361,26 @@ def simulate(
         except BaseException as error:  # the result of the run; pytest.fail raises no Exception
             errors.append(error)
         finally:
-            run = replace(_result(plan, errors, injector, loop), logs=list(logs))
+            run = replace(
+                _result(plan, errors, injector, loop), logs=list(logs), shared_state=shared.names
+            )
             _tear_down(loop, injector, [*processes(), loop.kernel])
     _raise_runner_timeout(errors)
     # The last workers were unwound only after the result was taken.
     causes = (run.error, *(worker.failures.cut_short for worker in injector.workers))
-    run = replace(run, error=next((error for error in causes if error is not None), None))
-    _warn_of_shared_locks(run, injector)
-    return run
+    return replace(run, error=next((error for error in causes if error is not None), None))
 
 
-def _warn_of_shared_locks(run: Run, injector: Injector) -> None:
-    if run.error is not None:
-        return
-    processes = (process for worker in injector.workers for process in worker.incarnations)
-    for name in sorted({name for process in processes for name in process.shared_locks}):
-        warnings.warn(
-            f"the lock {name} kept one worker out while another held it. Real processes would each"
-            " have their own, so this pass may hide a race. Create the lock in the worker's job,"
-            " or in the test if the workers are meant to share it",
-            stacklevel=1,
-        )
+def _profiler(loop: NetworkLoop, shared: SharedState) -> Callable[[FrameType, str, Any], None]:
+    detect_clocks = clock_detector(loop.failed)
+
+    def profile(frame: FrameType, event: str, argument: Any) -> None:
+        if event in {"call", "return"}:
+            shared.note(frame)
+        else:
+            detect_clocks(frame, event, argument)
+
+    return profile
 
 
 def _report_tasks(own: TaskFailures, injector: Injector, *, is_interrupted: bool) -> None:
@@ -380,6 +415,7 @@ def _result(plan: Plan, errors: list[BaseException], injector: Injector, loop: N
         sum(entry.kind is timeline.Kind.EXPIRY for entry in entries),
         any(process.reads_wall_clock for process in processes),
         injector.healed_at_s,
+        restarts=[cause for worker in injector.workers for cause in worker.restarts],
     )
 
 
@@ -394,6 +430,9 @@ def _tear_down(loop: NetworkLoop, injector: Injector, processes: list[Process]) 
         loop.kill(process)
     loop.run_until(lambda: not any(process.tasks for process in processes))
     loop.close()
+    for worker in injector.workers:
+        for process in worker.incarnations:
+            close_inner_tasks(process)
 
 
 def _time_limit_exceeded(

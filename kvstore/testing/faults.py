@@ -55,6 +55,11 @@ class Fault(Flag):
     """A member's disk has no space left."""
     SKEW_MEMBER = auto()
     """A member's wall clock jumps."""
+    DROP_CONNECTIONS = auto()
+    """The other ends forget the worker's connections, as a NAT does, and nobody tells it.
+
+    It is in no group, so ask for it by name.
+    """
 
     EXPIRE_LEASE = REVOKE_LEASE
     """An older name."""

@@ -19,7 +19,8 @@ upgrade` (`upgrade`) does a rolling upgrade of a cluster, a rolling downgrade, a
 that ends with the rise of the cluster version, if it can rise. It starts from each release.
 `deployment` upgrades the cluster of a release's guide, with users, TLS and a continuous backup.
 
-`programs/` has programs in the style of each release's users.
+`programs/` has programs in the style of each release's users. `test_plans` replays plans that the
+simulation of 0.3.0 has found.
 
 `backups/` has a continuous backup in each format version, which `test_backups` restores.
 

@@ -11,7 +11,7 @@ pytest_plugins = ["pytester"]
 
 _BLOCKS = blocks(ROOT / "docs/guides/simulation.md")
 _CODE = [block.text for block in _BLOCKS if block.language == "python"]
-JOBS, REAL, SIMULATED, ATOMIC, FENCED, PINNED, BLOCKING, GIVEN, MACHINE = _CODE
+JOBS, REAL, SIMULATED, ATOMIC, FENCED, PINNED, BLOCKING, TOOZ, GIVEN, MACHINE = _CODE
 REPORTS = [block.text for block in _BLOCKS if block.language == "text"]
 
 
@@ -57,6 +57,11 @@ def test_the_blocking_example_loses_an_update(
     result = run_pytest(pytester, test_blocking=BLOCKING)
     result.assert_outcomes(failed=1)
     assert "assert 1 >= 2" in str(result.stdout)
+
+
+def test_the_example_of_tooz_is_the_one_that_make_interop_runs() -> None:
+    program = (ROOT / "tests/interop/peers/simulated_clients/tooz_release.py").read_text()
+    assert program.endswith(TOOZ.split("@simulated\n")[1])
 
 
 def test_the_generated_tests_pass(

@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import logging
 import re
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import ExitStack
 from functools import cache, partial
 from http import HTTPStatus
@@ -13,6 +13,7 @@ from random import Random
 from typing import Any, TypeVar
 
 from kvstore.simulation import Fault, Worker, World
+from kvstore.simulation.workers import Restart
 from kvstore_kube.apiserver.config import Config
 from kvstore_kube.apiserver.crd_controller import DEFINITIONS
 from kvstore_kube.apiserver.storage.store import RpcError
@@ -35,12 +36,11 @@ from kvstore_kube.simulation.server import SimulatedServer
 from kvstore_kube.simulation.watches import Watches
 
 Value = TypeVar("Value")
-Program = Callable[[], Coroutine[Any, Any, object]]
+Program = Callable[[], object]
 
 DEFAULT_CONTROLLERS = "garbagecollector,namespace,serviceaccount"
 _KUBECONFIG = Path(__file__).with_name("kubeconfig.yaml")
 _POLL_S = 0.05
-_RESTART_S = 1.0
 
 
 async def start_cluster(
@@ -123,18 +123,20 @@ class SimulatedCluster:
     def _kill_server(self, *_: object) -> tuple[str, str, Callable[[], None]]:
         return self._server.name, "is killed, and down", self._server.kill()
 
-    def start(self, main: Program, *, name: str | None = None) -> Worker[object]:
+    def start(
+        self, main: Program, *, name: str | None = None, restart: Restart | None = None
+    ) -> Worker[object]:
         """Start a controller as a worker that is restarted like a pod.
 
-        `main` is an async function without arguments. It is called again after a kill, and a second
-        after it raises `LeadershipLost`, `Unreachable` or an `ApiError` of the 5xx class. Any other
-        exception fails the test.
+        Args:
+            main: an async or plain function without arguments. It is called again after a kill.
+            name: its name in the timeline.
+            restart: as for `World.start`. By default, it is restarted after it exits, or raises
+                `LeadershipLost`, `Unreachable` or an `ApiError` of the 5xx class, and any other
+                exception fails the test. With another client library, pass True.
         """
-        if not callable(main):
-            if inspect.iscoroutine(main):
-                main.close()
-            raise TypeError("a controller is restarted, so pass a function: partial(main, ...)")
-        return _supervised(self._world, main, partial(self._world.start, name=name))
+        policy = _is_expected_exit if restart is None else restart
+        return self._world.start(main, name=name, restart=policy)
 
     async def define(self, crd: JsonObject) -> None:
         """Create a CustomResourceDefinition, and wait until it is established."""
@@ -288,33 +290,11 @@ def _connection() -> Connection:
 
 def _start_service(world: World, name: str, main: Program) -> Worker[object]:
     rng, injector = Random(world.random.getrandbits(64)), world.injector
-    start = partial(Worker, world.loop, name=name, rng=rng, log=injector.log)
-    injector.services.append(_supervised(world, main, start))
-    return injector.services[-1]
-
-
-def _supervised(
-    world: World, main: Program, start: Callable[[Program], Worker[object]]
-) -> Worker[object]:
-    async def run() -> object:
-        try:
-            return await main()
-        except Exception as error:
-            causes = _leaves(error)
-            if not (worker.process.is_alive and all(map(_is_expected_exit, causes))):
-                raise
-            world.log(f"exits with {type(causes[0]).__name__}, and is restarted")
-            world.loop.sim.after(_RESTART_S, worker.kill())
-            return None
-
-    worker = start(run)
-    return worker
-
-
-def _leaves(error: BaseException) -> list[BaseException]:
-    if isinstance(error, BaseExceptionGroup):
-        return [leaf for inner in error.exceptions for leaf in _leaves(inner)]
-    return [error]
+    service: Worker[object] = Worker(
+        world.loop, main, name=name, rng=rng, log=injector.log, restart=_is_expected_exit
+    )
+    injector.services.append(service)
+    return service
 
 
 def _is_expected_exit(error: BaseException) -> bool:

@@ -7,6 +7,9 @@ Internal: not part of the public API.
 `sockets`.
 
 Blocking code gets `threads` that take turns, `locks`, a `clock`, `blocking_sockets` and `polling`.
-`thread_library` and `native_libraries` put Python's modules and grpcio on these, with `patches`
-that last for one run, and `references` finds what modules have stored before it.
+`socket_loop` lets asyncio code use those sockets too.
+
+`thread_library`, `asyncio_library`, `process_library` and `native_libraries` put Python's modules
+and common packages on these, with `patches` that last for one run, and `references` finds what
+modules have stored before it.
 """

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, NoReturn
 
 from kvstore.simulation.fakes.patches import Patch, either, refusing
-from kvstore.simulation.fakes.sockets import AF_UNIX, Address, NetworkLoop, address_of
+from kvstore.simulation.fakes.sockets import AF_UNIX, Address, NetworkLoop, address_info, address_of
 from kvstore.simulation.fakes.threads import Waiters, here, simulating, wait_until
 
 FIRST_DESCRIPTOR = 1_000_000
@@ -32,20 +32,34 @@ def _error(number: int) -> OSError:
     return OSError(number, os.strerror(number))
 
 
+class _Changes(Waiters):
+    """The threads, and the callbacks of an event loop, that wait for a socket."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.callbacks: dict[str, Callable[[], None]] = {}
+
+    def wake(self, *_: object) -> None:
+        super().wake()
+        for callback in self.callbacks.values():
+            callback()
+
+
 class _Inbox(asyncio.Protocol):
     """What has arrived at a socket."""
 
     def __init__(self) -> None:
         self.data = bytearray()
         self.accepted: deque[Socket] = deque()
-        self.changes = Waiters()
+        self.changes = _Changes()
+        self.options: dict[tuple[int, int], Any] = {}
         self.transport: Any = None
         self.has_ended = False
         self.is_lost = False
         self.error: BaseException | None = None
 
     def connection_made(self, transport: Any) -> None:
-        self.transport = transport
+        self.transport, transport.options = transport, self.options
         self.changes.wake()
 
     def data_received(self, data: bytes) -> None:
@@ -127,13 +141,24 @@ class Socket(socket.socket):
 
     # --- connecting
 
-    def connect(self, address: Any) -> None:
+    def _aim_at(self, address: Any) -> Address:
         self._check_open()
         if self._peer is not None:
             raise _error(errno.EISCONN if self.is_writable else errno.EALREADY)
         self._peer = peer = _parsed(address)
         self._loop.check_listening(peer)
-        inbox, loop = self.inbox, self._loop
+        return peer
+
+    async def connect_async(self, address: Any) -> None:
+        peer = self._aim_at(address)
+        try:
+            await self._loop.connect(lambda: self.inbox, peer)
+        finally:
+            if self.inbox.transport is None:
+                self._peer = None
+
+    def connect(self, address: Any) -> None:
+        peer, inbox, loop = self._aim_at(address), self.inbox, self._loop
 
         async def dial() -> None:
             try:
@@ -150,6 +175,7 @@ class Socket(socket.socket):
             if inbox.transport is None:
                 self._dialing.cancel()
                 self._peer, self.inbox = None, _Inbox()
+                self.inbox.options = inbox.options
         if inbox.transport is None:
             raise inbox.error or _error(errno.EBADF)
 
@@ -176,6 +202,10 @@ class Socket(socket.socket):
             return accepted.inbox
 
         self._server = self._server or self._loop.listen(accept, address)
+
+    def stop_listening(self) -> None:
+        if self._server is not None:
+            self._server.close()
 
     def accept(self) -> tuple["Socket", Any]:
         self._wait("accept", lambda: self._server is None or self.is_readable)
@@ -280,13 +310,18 @@ class Socket(socket.socket):
     def getblocking(self) -> bool:
         return self._timeout_s != 0
 
-    def setsockopt(self, *_: Any) -> None:
-        """Do nothing: no option has an effect."""
+    def setsockopt(self, level: int, option: int, value: Any, *_: Any) -> None:
+        self.inbox.options[level, option] = value
+
+    def set_inheritable(self, inheritable: bool) -> None:  # noqa: FBT001
+        """Do nothing: there are no child processes."""
 
     def getsockopt(self, level: int, option: int, *_: Any) -> Any:
         if (level, option) == (socket.SOL_SOCKET, socket.SO_ERROR):
             return getattr(self.inbox.error, "errno", 0)
-        return socket.SOCK_STREAM if (level, option) == (socket.SOL_SOCKET, socket.SO_TYPE) else 0
+        if (level, option) == (socket.SOL_SOCKET, socket.SO_TYPE):
+            return socket.SOCK_STREAM
+        return self.inbox.options.get((level, option), 0)
 
     def _unsupported(self, *_: Any, **__: Any) -> NoReturn:
         self._loop.refuse("this method of a socket is not simulated. Use send() and recv()")
@@ -298,7 +333,7 @@ class Socket(socket.socket):
 def _parsed(address: Any) -> Address:
     if not isinstance(address, tuple):
         return os.fsdecode(address)
-    return address_of(os.fsdecode(address[0]), address[1])
+    return address_of(address[0], address[1])
 
 
 def _new(cls: type[socket.socket], *_: object, **__: object) -> socket.socket:
@@ -313,11 +348,6 @@ def _socketpair(*_: object, **__: object) -> tuple[Socket, Socket]:
     return first, second
 
 
-def _getaddrinfo(host: Any, port: Any, *_: object, **__: object) -> list[Any]:
-    address = address_of(host and os.fsdecode(host), port or 0)
-    return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", address)]
-
-
 def _wrap_socket(
     context: ssl.SSLContext,
     sock: socket.socket,
@@ -330,7 +360,11 @@ def _wrap_socket(
 
 REPLACEMENTS: list[tuple[object, object]] = [
     (socket.socketpair, either(socket.socketpair, _socketpair)),
-    (socket.getaddrinfo, either(socket.getaddrinfo, _getaddrinfo)),
+    (socket.getaddrinfo, either(socket.getaddrinfo, address_info)),
+    *(
+        (real, either(real, lambda host: (host, [], [address_of(host, 0)[0]])))
+        for real in (socket.gethostbyaddr, socket.gethostbyname_ex)
+    ),
     (socket.gethostbyname, either(socket.gethostbyname, lambda host: address_of(host, 0)[0])),
     (socket.getfqdn, either(socket.getfqdn, lambda name="": name or socket.gethostname())),
 ]

@@ -36,6 +36,12 @@ def users_step() -> object:
     return None
 
 
+def is_application(frame: FrameType) -> bool:
+    """Whether a frame runs the user's own code, rather than an installed package's."""
+    is_library = "-packages" in frame.f_code.co_filename or _module(frame).startswith("kvstore_")
+    return not (is_library or _is_ours(frame))
+
+
 def describe_caller() -> str:
     """Return lines with the calling line of the user's code, and of the library that it called."""
     lines: list[str] = []

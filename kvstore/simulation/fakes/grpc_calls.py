@@ -24,7 +24,8 @@ _CONNECT_S = 20.0
 _RECONNECT_S = 1.0
 _NEVER_MS = 2**31 - 1
 _KEEPALIVE_TIMEOUT_MS = 20_000
-"""These four are gRPC's defaults."""
+_RECEIVE_BYTES_MAX = 4 * 2**20
+"""These five are gRPC's defaults."""
 _CANCELED = "Locally cancelled by application!"
 
 
@@ -38,6 +39,8 @@ class Connections:
         """Called when `state` changes."""
         self.calls: dict[Call, None] = {}
         settings = dict(options or ())
+        self.receive_bytes_max = settings.get("grpc.max_receive_message_length", _RECEIVE_BYTES_MAX)
+        """Negative if there is no limit."""
         self._endpoints = [Endpoint.parse(each, tls=False) for each in split_endpoints(target)]
         self._timing = Timing(
             timeout_s=_CONNECT_S,
@@ -196,6 +199,10 @@ class Call:
                 while True:
                     self._notify()
                     message = await stream.read()
+                    if 0 <= (limit := method.connections.receive_bytes_max) < len(message):
+                        text = f"Received message larger than max ({len(message)} vs. {limit})"
+                        self._end(grpc.StatusCode.RESOURCE_EXHAUSTED, text)
+                        return
                     self.responses.append((method.deserialize or bytes)(message))
         except AttemptFailed as end:
             self._end(_CODES[end.code], end.text)

@@ -5,12 +5,14 @@ need no fakes. It wraps a real lock, and so keeps working if it outlives the run
 """
 
 import _thread
+import asyncio
 import sys
 import threading
+from collections.abc import Callable
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
-from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.threads import (
     Killed,
     Waiters,
@@ -21,7 +23,7 @@ from kvstore.simulation.fakes.threads import (
 )
 
 _real = SimpleNamespace(lock=_thread.allocate_lock, rlock=_thread.RLock)
-REAL_TYPES = (_thread.LockType, _thread.RLock)
+REAL_TYPES = (_thread.LockType, _thread.RLock, asyncio.Lock)
 
 
 class Lock:
@@ -31,25 +33,17 @@ class Lock:
         if here.loop is None:
             return _real.lock()
         if is_importing():
-            return cls.around(_real.lock(), preempts=False, name="of a module that a run imported")
+            return ModuleLock.around(_real.lock(), preempts=False)
         return cls.around(_real.lock(), preempts=True)
 
     @classmethod
-    def around(cls, real: Any, *, preempts: bool, name: str = "") -> "Lock":
-        """Wrap a real lock. If it `preempts`, a thread may give way before it takes the lock.
-
-        Only the lock of a module or a class has a `name`. Real processes would not share that.
-        """
+    def around(cls, real: Any, *, preempts: bool) -> "Lock":
+        """Wrap a real lock. If it `preempts`, a thread may give way before it takes the lock."""
         lock = object.__new__(cls)
-        lock._name = name
         lock._real, lock._preempts, lock._waiters = real, preempts, Waiters()
-        if isinstance(real, _thread.RLock):
-            vars(lock)["_is_owned"] = real._is_owned  # type: ignore[attr-defined]  # noqa: SLF001  # for Condition
         return lock
 
     _real: Any
-    _name: str
-    _holder: Process | None = None
     _preempts: bool
     _waiters: Waiters
     _denied: tuple[object, ...] = ()
@@ -92,17 +86,76 @@ class Lock:
         self.release()
 
     def _take(self) -> bool:
-        is_taken = bool(self._real.acquire(blocking=False))
-        if self._name and here.loop is not None:
-            process, holder = here.loop.current_process, self._holder
-            if is_taken:
-                self._holder = process
-            elif holder and holder is not process and holder.is_alive and holder.exit:
-                process.shared_locks.add(self._name)
-        return is_taken
+        return bool(self._real.acquire(blocking=False))
 
     def _at_fork_reinit(self) -> None:
         self._real._at_fork_reinit()  # noqa: SLF001
+
+
+class ModuleLock(Lock):
+    """A lock of a module or a class. As between processes, it keeps no other worker out."""
+
+    _create = staticmethod(_real.lock)
+
+    @property
+    def _real(self) -> Any:
+        return _of_this_worker(self._original, self._create)
+
+    @_real.setter
+    def _real(self, original: Any) -> None:
+        self._original = original
+
+
+class _ModuleRLock(ModuleLock):
+    """The same for an `RLock`, with the methods that a `Condition` needs."""
+
+    _create = staticmethod(_real.rlock)
+
+    def _is_owned(self) -> bool:
+        return bool(self._real._is_owned())  # noqa: SLF001
+
+    def _release_save(self) -> int:
+        depth = 0
+        while self._is_owned():
+            self._real.release()
+            depth += 1
+        self._waiters.wake()
+        return depth
+
+    def _acquire_restore(self, depth: int) -> None:
+        for _ in range(depth):
+            self.acquire()
+
+
+class AsyncModuleLock(asyncio.Lock):
+    """The same for an `asyncio.Lock`."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._own = partial(_of_this_worker, asyncio.Lock(), asyncio.Lock)
+
+    async def acquire(self) -> Any:
+        return await self._own().acquire()
+
+    def release(self) -> None:
+        self._own().release()
+
+    def locked(self) -> bool:
+        return bool(self._own().locked())
+
+
+def _of_this_worker(lock: object, create: Callable[[], object]) -> Any:
+    if here.loop is None or not here.loop.current_process.is_worker:
+        return lock
+    return here.loop.current_process.own(lock, create)
+
+
+def per_worker(lock: object) -> object:
+    """Return what takes the place of a module's lock, which is of one of the `REAL_TYPES`."""
+    if isinstance(lock, asyncio.Lock):
+        return AsyncModuleLock()
+    kind = _ModuleRLock if isinstance(lock, _thread.RLock) else ModuleLock
+    return kind.around(lock, preempts=False)
 
 
 def plain_lock() -> Any:
@@ -117,6 +170,8 @@ def reentrant_lock(*_: object, **__: object) -> Any:
     """Return what `threading.RLock` does."""
     if here.loop is None:
         return _real.rlock()
+    if is_importing():
+        return per_worker(_real.rlock())
     lock = threading._PyRLock()  # type: ignore[attr-defined]  # noqa: SLF001  # the one in Python
     lock._block = Lock()  # noqa: SLF001
     return lock

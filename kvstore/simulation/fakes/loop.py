@@ -12,8 +12,9 @@ import contextvars
 import itertools
 import sys
 from collections.abc import Callable, Coroutine
+from concurrent.futures import Executor
 from random import Random
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn, Self, TypeVar, cast
 
 from kvstore.simulation.errors import NotSimulated
 from kvstore.simulation.fakes.frames import describe_caller
@@ -21,6 +22,8 @@ from kvstore.simulation.fakes.simulator import Simulator
 
 Result = TypeVar("Result")
 
+FIRST_PID = 2**22 + 1
+"""Above any real one."""
 _ITERATION_S = 1e-6
 _SPINS_MAX = 1000
 _SPINNING_ITERATION_S = 1e-3
@@ -48,6 +51,7 @@ class Process:
         self.reads_wall_clock = False
         self.tasks: list[asyncio.Task[Any]] = []
         self.task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
+        self.inner_tasks: list[asyncio.Task[Any]] = []
         self.inner_task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
         """Gets the tasks of the loops that its threads run."""
         self.interrupted: Callable[[BaseException | None], None] = lambda error: None
@@ -56,29 +60,54 @@ class Process:
         """Gets the exceptions that it logs."""
         self.exit: Callable[[int], None] | None = None
         """Ends it with a status. Only a worker can exit."""
-        self.shared_locks: set[str] = set()
-        """The module-level locks that it could not take because another worker held them."""
+        self.system_exit: Callable[[SystemExit], None] | None = None
+        """Gets the `SystemExit` of one of its tasks, callbacks or signal handlers."""
+        self.pid: int | None = None
+        """Only a worker has one of its own."""
+        self.signal_handlers: dict[int, object] = {}
+        self.exception_handler: Any = None
+        self.default_executor: Executor | None = None
         self.timeouts_s: set[int] = set()
         """The delays of its timers, rounded."""
         self.held: list[asyncio.Handle] = []
         """The callbacks that became ready during a pause."""
         self.context = contextvars.copy_context()
         self.context.run(_PROCESS.set, self)
+        self._copies: dict[object, object] = {}
+
+    @property
+    def is_worker(self) -> bool:
+        return self.pid is not None
+
+    def own(self, shared: object, create: Callable[[], Result]) -> Result:
+        """Return this process's counterpart of an object that real processes would not share."""
+        if shared not in self._copies:
+            self._copies[shared] = create()
+        return cast("Result", self._copies[shared])
 
 
 # Tasks and futures are hashed by their address by default. asyncio keeps them in sets, so the order
 # in which a TaskGroup cancels its tasks, for example, would differ between runs.
-class _Future(asyncio.Future[Any]):
+class NumberedFuture(asyncio.Future[Any]):
     number = 0
+
+    @classmethod
+    def of(cls, loop: asyncio.AbstractEventLoop, number: int) -> Self:
+        future = cls(loop=loop)
+        future.number = number
+        return future
 
     def __hash__(self) -> int:
         return self.number
 
 
-class _Task(asyncio.Task[Any]):
+class NumberedTask(asyncio.Task[Any]):
     def __init__(self, number: int, coroutine: Coroutine[Any, Any, Any], **options: Any) -> None:
         self.number = number
         self.was_canceled_late = False
+        if options.get("eager_start") is None:
+            options.pop("eager_start", None)
+        options["name"] = options.get("name") or f"Task-{number}"
         super().__init__(coroutine, **options)
 
     def __hash__(self) -> int:
@@ -104,9 +133,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self.failed = failed
         self.annotated: Callable[[contextvars.Context], contextvars.Context] = lambda same: same
         """Gets and returns the context of each new task or thread."""
+        self.pids = itertools.count(FIRST_PID)
+        self.inner_numbers = itertools.count(1)
+        """For the tasks and futures of the loops that threads run."""
         self._ready: list[tuple[asyncio.Handle, Process]] = []
         self._numbers = itertools.count(1)
-        self._exception_handler: Any = None
         self._is_closed = False
 
     # --- running
@@ -128,8 +159,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                     except SystemExit as error:  # ends a simulated process, not the test runner
                         if not process.is_user_code:
                             raise
-                        if process.is_alive:
-                            self.failed(error)
+                        self.system_exit(process, error)
                 spins += 1
                 sim.run(sim.now + (_ITERATION_S if spins < _SPINS_MAX else _SPINNING_ITERATION_S))
         finally:
@@ -162,6 +192,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         process.is_paused = False
         self._ready.extend((handle, process) for handle in process.held)
         process.held.clear()
+
+    def system_exit(self, process: Process, error: SystemExit) -> None:
+        """Let a worker exit. The exit of any other process fails the run."""
+        if process.is_alive:
+            (process.system_exit or self.failed)(error)
 
     def kill(self, process: Process) -> None:
         """End a process: drop its timers, and unwind its tasks without letting time pass.
@@ -237,9 +272,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     # --- tasks and futures
 
     def create_future(self) -> asyncio.Future[Any]:
-        future = _Future(loop=self)
-        future.number = next(self._numbers)
-        return future
+        return NumberedFuture.of(self, next(self._numbers))
 
     def create_task(  # type: ignore[override]
         self,
@@ -254,10 +287,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         elif _PROCESS not in context:
             context.run(_PROCESS.set, self.current_process)
         number = next(self._numbers)
-        if options.get("eager_start") is None:
-            options.pop("eager_start", None)
-        name = name or f"Task-{number}"
-        task = _Task(number, coro, loop=self, name=name, context=context, **options)
+        task = NumberedTask(number, coro, loop=self, name=name, context=context, **options)
         process = self._process_of(context)
         process.tasks.append(task)
         process.task_created(task)
@@ -278,8 +308,10 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         if self._is_closed or not self.current_process.is_alive:
             return
-        if self._exception_handler is not None:
-            self._exception_handler(self, context)
+        # asyncio reports a callback's exception outside of its context.
+        process = self._process_of(getattr(context.get("handle"), "_context", None))
+        if (handler := process.exception_handler or self.kernel.exception_handler) is not None:
+            process.context.copy().run(handler, self, context)
         else:
             self.default_exception_handler(context)
 
@@ -290,15 +322,23 @@ class VirtualLoop(asyncio.AbstractEventLoop):
             self.failed(context["exception"])
 
     def get_exception_handler(self) -> Any:
-        return self._exception_handler
+        return self.current_process.exception_handler or self.kernel.exception_handler
 
     def set_exception_handler(self, handler: Any) -> None:
-        self._exception_handler = handler
+        """Set a worker's handler. The test's also applies to the workers that have none."""
+        process = self.current_process
+        (process if process.is_worker else self.kernel).exception_handler = handler
 
     # --- the rest of the interface
 
     def get_debug(self) -> bool:
         return False
+
+    def set_debug(self, enabled: bool) -> None:  # noqa: FBT001
+        """Do nothing: asyncio's debug mode measures real time."""
+
+    async def shutdown_asyncgens(self) -> None:
+        """Do nothing: a generator is closed when it is dropped."""
 
     def get_task_factory(self) -> None:
         return None
@@ -311,12 +351,6 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     def close(self) -> None:
         self._is_closed = True
-
-    def add_signal_handler(self, sig: int, callback: Callable[..., object], *args: Any) -> None:  # type: ignore[override]
-        """Do nothing: a simulated process receives no signals."""
-
-    def remove_signal_handler(self, sig: int) -> bool:
-        return False
 
 
 def _refusal(method: str) -> Callable[..., NoReturn]:

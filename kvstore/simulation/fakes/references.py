@@ -1,7 +1,7 @@
 """Finds and replaces the references to a real clock, lock or socket that predate a run.
 
 They are in a module's globals, as after `from time import time`, in its classes, and in the
-defaults of its functions and dataclasses. A lock that a module or a class holds is wrapped.
+defaults of its functions and dataclasses. Each worker gets its own of a module's or class's lock.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ from kvstore.simulation.fakes import locks
 _Reference = tuple[Any, str, Any]
 """An owner, the name of its attribute, and the value that was found there."""
 
-_SOURCES = frozenset({"_thread", "_queue"})
+_SOURCES = frozenset({"_thread", "_queue", "_asyncio"})
 """These keep the originals, for the fakes and for the import system."""
 _SHALLOW = (sys.stdlib_module_names - {"sched"}) | {"kvstore", "_pytest", "hypothesis"}
 """Only their globals are searched."""
@@ -41,8 +41,7 @@ class References:
         for owner, attribute, value in self._found:
             if _get(owner, attribute) is value:  # or else the test has put a mock of its own there
                 if type(value) in locks.REAL_TYPES and id(value) not in fakes:
-                    name = f"{owner.__name__}.{attribute}"
-                    fakes[id(value)] = locks.Lock.around(value, preempts=False, name=name)
+                    fakes[id(value)] = locks.per_worker(value)
                 undo.callback(setattr, owner, attribute, value)
                 setattr(owner, attribute, _replaced(owner, value, fakes))
 

@@ -2,13 +2,17 @@
 
 Each direction of a connection delivers its writes in order, after a random latency. Buffers are
 unbounded, and TLS settings are ignored.
+
+Each process is a host, with its own ports and paths. Where it does not listen itself, a local
+address leads to the first host that does, so that a test can serve a fake to its workers.
 """
 
 import asyncio
 import errno
+import os
 import socket
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from typing import Any
 from weakref import WeakValueDictionary
 
 from kvstore.simulation.fakes.loop import Process
@@ -22,15 +26,12 @@ Acceptor = Callable[[Process], tuple[Callable[[], asyncio.BaseProtocol], Process
 
 AF_UNIX: int = getattr(socket, "AF_UNIX", socket.AF_UNSPEC)
 """Windows has no such family, but socket pairs are simulated there too."""
-_LOCAL_HOSTS = frozenset({None, "", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104
+_LOCAL_HOSTS = frozenset({"", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104
+_LOOPBACK = "127.0.0.1"
 _FIRST_EPHEMERAL_PORT = 49152
-
-
-class Destination(NamedTuple):
-    """Takes the place of the socket that a library connects before it calls `create_connection`."""
-
-    host: str
-    port: int
+_KEEPALIVE = socket.SOL_SOCKET, socket.SO_KEEPALIVE
+_KEEPALIVE_IDLE = socket.IPPROTO_TCP, vars(socket).get("TCP_KEEPIDLE", 0x10)  # or that of macOS
+_KEEPALIVE_IDLE_S = 7200
 
 
 class NetworkLoop(ThreadLoop):
@@ -45,6 +46,8 @@ class NetworkLoop(ThreadLoop):
         super().__init__(sim, failed)
         self.latency_s = latency_s
         self.acceptors: dict[Address, Acceptor] = {}
+        self.hosts: set[str] = set()
+        """The workers' names. A connection to a closed port of theirs is no mistake of the test."""
         self.descriptors: WeakValueDictionary[int, Any] = WeakValueDictionary()
         """The open sockets of `blocking_sockets`."""
         self.on_write: Callable[[SimSocket], None] = lambda socket: None
@@ -67,18 +70,21 @@ class NetworkLoop(ThreadLoop):
         for each in list(self._sockets.get(process, ())):
             each.lose(ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"))
 
+    def drop_connections(self, process: Process) -> None:
+        """Make other hosts forget their connections with `process`, which is told nothing."""
+        for each in list(self.sockets_of(process)):
+            if each.peer.process is not process:
+                each.peer.forget()
+
     # --- clients
 
     async def create_connection(  # type: ignore[override]
         self, protocol_factory: Callable[[], Any], host: str = "", port: int = 0, **options: Any
     ) -> tuple[asyncio.Transport, Any]:
-        if isinstance(destination := options.get("sock"), Destination):
-            host, port = destination
         return await self.connect(protocol_factory, address_of(host, port))
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> list[Any]:
-        """Resolve a name to itself: the names that servers listen on are the addresses here."""
-        return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
+        return address_info(host, port)
 
     async def create_unix_connection(  # type: ignore[override]
         self, protocol_factory: Callable[[], Any], path: str = "", **options: Any
@@ -87,7 +93,8 @@ class NetworkLoop(ThreadLoop):
 
     def check_listening(self, address: Address) -> None:
         """Fail the run if no simulated server has ever listened at `address`."""
-        if address not in self.acceptors:
+        is_of_a_worker = not isinstance(address, str) and address[0] in self.hosts
+        if address not in self.acceptors and not is_of_a_worker:
             where = address if isinstance(address, str) else f"{address[0]}:{address[1]}"
             self.refuse(
                 f"a connection to {where}, where nothing in the simulation listens. Reach the store"
@@ -110,8 +117,8 @@ class NetworkLoop(ThreadLoop):
         process = self.current_process
         self.check_listening(address)
         await asyncio.sleep(2 * process.rng.uniform(*self.latency_s))
-        accepted = self.acceptors[address](process)
-        if accepted is None or not accepted[1].is_alive:
+        accepted = self.server_at(_on_host(process, address)) or self.server_at(address)
+        if accepted is None:
             raise ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")
         accept, server = accepted
         if process.is_disconnected or server.is_disconnected:
@@ -142,6 +149,16 @@ class NetworkLoop(ThreadLoop):
         """Accept connections in the current process."""
         return _Server(self, address, factory)
 
+    def server_at(self, address: Address) -> tuple[Callable[[], Any], Process] | None:
+        """Return the protocol factory and the process that would accept a connection now."""
+        acceptor = self.acceptors.get(address)
+        accepted = None if acceptor is None else acceptor(self.current_process)
+        return accepted if accepted is not None and accepted[1].is_alive else None
+
+    def socket_of(self, transport: "SimSocket") -> object:
+        """Return the socket object of a transport, on a loop that has such objects."""
+        return None
+
     def free_port(self) -> int:
         """Return a port on which nothing listens."""
         return _FIRST_EPHEMERAL_PORT + len(self.acceptors)
@@ -151,9 +168,23 @@ class NetworkLoop(ThreadLoop):
         return self._sockets.setdefault(process, {})
 
 
-def address_of(host: str | None, port: int) -> tuple[str, int]:
+def address_of(host: str | bytes | None, port: int) -> tuple[str, int]:
     """Return the address under which a server is known."""
-    return ("127.0.0.1" if host is None or host in _LOCAL_HOSTS else host, int(port))
+    name = os.fsdecode(host or "")
+    return _LOOPBACK if name in _LOCAL_HOSTS else name, int(port)
+
+
+def address_info(host: Any, port: Any, *_: object, **__: object) -> list[Any]:
+    """Resolve a name to itself: the names that servers listen on are the addresses here."""
+    address = address_of(host, port or 0)
+    return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", address)]
+
+
+def _on_host(process: Process, address: Address) -> Address:
+    """Qualify a local address with the name of a process's host."""
+    if isinstance(address, str):
+        return f"{process.name}:{address}"
+    return (process.name, address[1]) if address[0] == _LOOPBACK else address
 
 
 class _Server(asyncio.AbstractServer):
@@ -161,15 +192,17 @@ class _Server(asyncio.AbstractServer):
 
     def __init__(self, loop: NetworkLoop, address: Address, factory: Callable[[], Any]) -> None:
         process = loop.current_process
-        taken = loop.acceptors[address](process) if address in loop.acceptors else None
-        if taken is not None and taken[1].is_alive:
+        own = _on_host(process, address)
+        if loop.server_at(own) is not None:
             raise OSError(errno.EADDRINUSE, f"Address already in use: {address}")
         self.family = AF_UNIX if isinstance(address, str) else socket.AF_INET
         self.sockets = (self,)
         self._loop = loop
         self._address = address
         self._closed = asyncio.Event()
-        loop.acceptors[address] = lambda _: (factory, process) if self.is_serving() else None
+        loop.acceptors[own] = lambda _: (factory, process) if self.is_serving() else None
+        if loop.server_at(address) is None:
+            loop.acceptors[address] = loop.acceptors[own]
 
     def getsockname(self) -> Address:
         return self._address
@@ -214,6 +247,9 @@ class SimSocket(asyncio.Transport):
         self.process = process
         self.tap: Callable[[bytes], None] | None = None
         """If set, it gets what is written, and passes to `send` what the peer is to receive."""
+        self.options: dict[tuple[int, int], Any] = {}
+        """Those of `setsockopt`, by level and name. Only the keepalive has an effect."""
+        self._socket: object = None
         self._context = process.context.copy()
         self._protocol: Any = None
         self._is_closed = False
@@ -231,6 +267,14 @@ class SimSocket(asyncio.Transport):
         if not self._is_closed:
             self._protocol = factory()
             self._protocol.connection_made(self)
+
+    def reopen(self, factory: Callable[[], Any], unread: bytes, *, has_ended: bool) -> None:
+        """Create another protocol, which gets what the first one has not used."""
+        self._unread[:0] = [unread] * bool(unread) + [b""] * has_ended
+        self._has_read_eof = False
+        self.open(factory)
+        if self._unread:
+            self._loop.call_soon(self._read, context=self._context)
 
     # --- sending
 
@@ -258,11 +302,21 @@ class SimSocket(asyncio.Transport):
 
     def lose(self, error: Exception | None) -> None:
         """Close this end. The peer reads what was sent before, and then sees `error`."""
-        if self._is_closed:
-            return
+        if not self._is_closed:
+            self._after_latency(self.peer.peer_closed, error)
+            self._end(error)
+
+    def forget(self) -> None:
+        """Close this end silently. The peer gets a reset only for data or a keepalive probe."""
+        if not self._is_closed:
+            self._end(TimeoutError(errno.ETIMEDOUT, "Connection timed out"))
+            if self.peer.options.get(_KEEPALIVE):
+                idle_s = self.peer.options.get(_KEEPALIVE_IDLE, _KEEPALIVE_IDLE_S)
+                self._loop.sim.after(idle_s, self.peer.reset_by_peer)
+
+    def _end(self, error: Exception | None) -> None:
         self._is_closed = True
         del self._loop.sockets_of(self.process)[self]
-        self._after_latency(self.peer.peer_closed, error)
         if self._protocol is not None:
             self._loop.call_soon(self._protocol.connection_lost, error, context=self._context)
 
@@ -286,6 +340,10 @@ class SimSocket(asyncio.Transport):
         if self.process.is_disconnected or self.peer.process.is_disconnected:
             self._has_lost_data = True
         return self._has_lost_data
+
+    @property
+    def is_readable(self) -> bool:
+        return bool(self._unread) or self._has_read_eof or self._is_closed
 
     def arrive(self, data: bytes) -> None:
         if self._is_closed:
@@ -334,6 +392,12 @@ class SimSocket(asyncio.Transport):
         self._loop.call_soon(self._read, context=self._context)
 
     # --- the rest of the interface
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        if name != "socket" or not self.process.is_user_code:
+            return super().get_extra_info(name, default)
+        self._socket = self._socket or self._loop.socket_of(self)
+        return self._socket
 
     def is_closing(self) -> bool:
         return self._is_closed

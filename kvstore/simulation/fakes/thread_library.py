@@ -2,23 +2,19 @@
 # ruff: noqa: SLF001  # these modules have no public way to replace a thread
 
 import _thread
-import asyncio
 import concurrent.futures
 import itertools
 import logging
-import os
 import queue
-import signal
 import sys
 import threading
 import time
 import warnings
 import weakref
-from collections.abc import Callable
 from concurrent.futures import _base as futures
 from concurrent.futures import thread as pools
 from functools import partial
-from typing import Any, NoReturn
+from typing import Any
 
 from kvstore.simulation.fakes import locks
 from kvstore.simulation.fakes.loop import Process
@@ -33,6 +29,9 @@ from kvstore.simulation.fakes.threads import (
 )
 
 _ATTRIBUTE = "_simulated_thread"
+_OWNER = "_simulated_process"
+_POOL_SETTINGS = frozenset({"_initializer", "_initargs", "_create_worker_context", "_shutdown"})
+_Pool = pools.ThreadPoolExecutor
 
 
 def _start(handle: Any) -> None:
@@ -119,9 +118,37 @@ def _retrieving(real: Any) -> Any:
     return either(real, method)
 
 
-def _handle_signal(number: int, handler: object, real: Any = signal.signal) -> object:
-    """Do nothing in a simulated thread: its process receives no signals."""
-    return real(number, handler) if here.thread is None else signal.SIG_DFL
+def _create_pool(pool: Any, *args: Any, real: Any = _Pool.__init__, **options: Any) -> None:
+    real(pool, *args, **options)
+    assert here.loop is not None
+    vars(pool)[_OWNER] = here.loop.current_process
+
+
+def _in_own_pool(method: Any) -> Any:
+    """Give a process its own threads and queue in a pool of a module, or of another process."""
+
+    def like(pool: Any) -> _Pool:
+        own = _Pool(pool._max_workers, pool._thread_name_prefix)
+        vars(own).update({key: vars(pool)[key] for key in vars(pool).keys() & _POOL_SETTINGS})
+        return own
+
+    def call(pool: Any, /, *args: object, **options: object) -> object:
+        assert here.loop is not None
+        process = here.loop.current_process
+        if vars(pool).get(_OWNER) is not process:
+            pool = process.own(pool, partial(like, pool))
+        return method(pool, *args, **options)
+
+    return either(method, call)
+
+
+_shut_down_own_pool = _in_own_pool(_Pool.shutdown)
+
+
+def _shut_down(pool: Any, wait: bool = True, **options: Any) -> None:  # noqa: FBT001, FBT002
+    """Let a coroutine leave `with pool:`. It has awaited its calls, and cannot join the threads."""
+    is_awaited = here.loop is not None and here.thread is None and pool in here.loop.awaited_pools
+    _shut_down_own_pool(pool, wait and not is_awaited, **options)
 
 
 def _is_unwinding() -> bool:
@@ -144,48 +171,10 @@ def _log(logger: Any, record: Any, real: Any = logging.Logger.handle) -> None:
     real(logger, record)
 
 
-def _exit(status: int, real: Callable[[int], NoReturn] = os._exit) -> NoReturn:
-    """End the calling worker, instead of the test runner."""
-    if here.loop is None:
-        real(status)
-    process = here.loop.current_process
-    if process.exit is None:
-        here.loop.refuse("os._exit() would end the test runner. Run this code with world.start()")
-    if process.is_alive:
-        process.interrupted(sys.exception())
-        process.exit(status)
-    raise SystemExit(status) if here.thread is None else Killed
-
-
 def _show_warning(message: object, real: Any = warnings._showwarnmsg) -> None:  # type: ignore[attr-defined]
     """Drop a killed thread's warnings, such as that its client was closed meanwhile."""
     if not _is_unwinding():
         real(message)
-
-
-def _create_task(
-    own_loop: Any, *args: Any, real: Any = asyncio.BaseEventLoop.create_task, **options: Any
-) -> Any:
-    """Keep a loop of `asyncio.run` from hiding the exception of a task that nobody awaits."""
-    task = real(own_loop, *args, **options)
-    if here.thread is not None and not here.thread.loop.has_guest:
-        here.thread.process.inner_task_created(task)
-    return task
-
-
-def _handle_exception(
-    own_loop: Any, context: Any, real: Any = asyncio.BaseEventLoop.default_exception_handler
-) -> None:
-    """Do the same for the exception of a callback."""
-    if here.thread is not None and not (_is_unwinding() or here.thread.loop.has_guest):
-        here.thread.loop.default_exception_handler(context)
-    real(own_loop, context)
-
-
-def _running_loop(real: Any = asyncio.events._get_running_loop) -> object:
-    """Hide the simulation's loop from `asyncio.run` in a plain function."""
-    loop = real()
-    return None if here.thread is not None and loop is here.loop else loop
 
 
 _start_new_thread = refusing(
@@ -196,8 +185,6 @@ REPLACEMENTS: list[tuple[object, object]] = [
     (time.sleep, either(time.sleep, _sleep)),
     (threading.Lock, locks.Lock),
     (queue.SimpleQueue, queue._PySimpleQueue),  # type: ignore[attr-defined]
-    (os._exit, _exit),
-    (signal.signal, _handle_signal),
     (_thread.get_ident, _get_ident),
 ]
 """What takes the place of these objects, under whatever name a module has imported them."""
@@ -211,9 +198,9 @@ _PATCHES: list[Patch] = [
     (threading.Thread, "is_alive", _is_alive),
     (logging.Logger, "handle", _log),
     (warnings, "_showwarnmsg", _show_warning),
-    (asyncio.BaseEventLoop, "create_task", _create_task),
-    (asyncio.BaseEventLoop, "default_exception_handler", _handle_exception),
-    (asyncio.events, "_get_running_loop", _running_loop),
+    (_Pool, "__init__", either(_Pool.__init__, _create_pool)),
+    (_Pool, "submit", _in_own_pool(_Pool.submit)),
+    (_Pool, "shutdown", _shut_down),
     *numbered(threading.Thread),
     *numbered(concurrent.futures.Future),
     (concurrent.futures.Future, "set_exception", _set_exception),
@@ -245,9 +232,11 @@ async def join_threads(loop: ThreadLoop, process: Process) -> None:
             pool.shutdown(wait=False)
         threading.Thread.join(handle)
 
-    while handles := [
-        thread.handle
-        for thread in loop.threads_of(process)
-        if thread.handle is not None and not thread.handle.daemon
-    ]:
+    while handles := awaited_threads(loop, process):
         await loop.call(partial(join, handles[0]))
+
+
+def awaited_threads(loop: ThreadLoop, process: Process) -> list[threading.Thread]:
+    """Return the threads that keep a process from exiting."""
+    handles = (thread.handle for thread in loop.threads_of(process))
+    return [handle for handle in handles if handle is not None and not handle.daemon]

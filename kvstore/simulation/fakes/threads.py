@@ -18,7 +18,7 @@ import signal
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from random import Random
 from types import FrameType, FunctionType
 from typing import Any, NoReturn, TypeVar
@@ -332,6 +332,8 @@ class ThreadLoop(VirtualLoop):
         self.abandoned: list[threading.Thread] = []
         self.failed_calls: list[tuple[Process, Future[Any]]] = []
         """The futures of thread pools that hold an exception."""
+        self.awaited_pools: set[Executor] = set()
+        """Those that `run_in_executor` has used."""
         self.serial_numbers = itertools.count(1001)
         """For threads, and for objects that would otherwise be told apart by their addresses."""
         self.has_blocking_code = False
@@ -386,6 +388,8 @@ class ThreadLoop(VirtualLoop):
 
     def close(self) -> None:
         """Unwind the remaining threads, so that none runs during a later test."""
+        if here.thread is not None:  # a plain function, after its `run_until_complete`
+            return
         for thread in list(self.threads):
             thread.process.is_alive = False
         for thread in list(self.threads):
@@ -395,10 +399,32 @@ class ThreadLoop(VirtualLoop):
             for real in self.abandoned:
                 real.join(_LAST_WORDS_S)
 
+    def set_default_executor(self, executor: Executor) -> None:
+        if not isinstance(executor, ThreadPoolExecutor):
+            raise TypeError("executor must be ThreadPoolExecutor instance")
+        self.current_process.default_executor = executor
+
+    async def shutdown_default_executor(self, *_: object, **__: object) -> None:
+        if (executor := self.current_process.default_executor) is not None:
+            await self.call(executor.shutdown)
+
+    def run_until_complete(self, future: Awaitable[Result]) -> Result:  # type: ignore[override]
+        return wait_for("loop.run_until_complete()", lambda: future)
+
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Result], *args: Any
     ) -> asyncio.Future[Result]:
-        """Call `func` in a new thread after a short delay, whatever the executor."""
+        """Call `func` after a short delay: in a thread pool, or without one in a new thread."""
+        process = self.current_process
+        delay_s = process.rng.uniform(*_EXECUTOR_S)
+
+        def call_late() -> Result:
+            wait_until("a call in an executor", bool, [], delay_s)
+            return func(*args)
+
+        if isinstance(pool := executor or process.default_executor, ThreadPoolExecutor):
+            self.awaited_pools.add(pool)
+            return asyncio.wrap_future(pool.submit(call_late), loop=self)
         future = self.create_future()
 
         def start() -> None:
@@ -414,7 +440,7 @@ class ThreadLoop(VirtualLoop):
             elif isinstance(thread.error, AssertionError):
                 self.failed(thread.error)
 
-        self.call_later(self.current_process.rng.uniform(*_EXECUTOR_S), start)
+        self.call_later(delay_s, start)
         return future
 
     async def call(self, function: Callable[[], Any]) -> Any:

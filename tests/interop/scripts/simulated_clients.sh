@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Run Patroni's Etcd3, tooz's lock and aetcd, unmodified, in the simulation under faults, and replay
-# each plan in a new process. They are installed from PyPI into a temporary environment.
+# Run released libraries, unmodified, in the simulation under faults, and replay each plan in a new
+# process. Then search for four known bugs of theirs; KVSTORE_SEARCH chooses other searches. The
+# libraries are installed from PyPI into a temporary environment.
 #
 # Arguments: the programs to run (default: all). `--installed` uses this Python's packages instead.
 # Exit status: 0 passed, 1 failed, 77 a dependency is missing.

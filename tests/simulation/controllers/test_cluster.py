@@ -1,6 +1,7 @@
 """The simulated control plane: each fault does what it says, and the test itself suffers none."""
 
 import asyncio
+import time
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
@@ -317,5 +318,14 @@ def test_without_a_store_the_server_is_alive_but_not_ready():
         assert await world.start(probe) == [200, 200]
         world.inject(Fault.PAUSE_MEMBER, duration=20)
         assert await world.start(probe) == [200, 500]
+
+    passes(test)
+
+
+def test_a_blocking_controller_is_restarted_after_any_exception_on_request():
+    async def test(world):
+        kube = await start_cluster(world, controllers="")
+        worker = kube.start(lambda: time.sleep(1) or {}["missing"], restart=True)
+        await kube.until(lambda: worker.restarts == ["KeyError"] * 2)
 
     passes(test)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
 from types import SimpleNamespace
+from typing import NamedTuple
 from unittest.mock import patch
 
 import bcrypt
@@ -26,12 +27,19 @@ from kvstore.server.net.sockets import ListeningSockets
 from kvstore.server.runtime import ThreadWorker
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import DriftingClock, Simulator
-from kvstore.simulation.fakes.sockets import Destination, NetworkLoop
+from kvstore.simulation.fakes.sockets import NetworkLoop
 
 _LATENCY_S = (0.0002, 0.003)
 _JOB_S = (0.0002, 0.004)
 _HANDLERS = {signal.SIGTERM: "terminate", signal.SIGINT: "terminate", signal.SIGUSR1: "leave"}
 _SALT = bcrypt.gensalt(4, prefix=b"2a")[:7] + b"." * 22
+
+
+class Destination(NamedTuple):
+    """Takes the place of a bound socket."""
+
+    host: str
+    port: int
 
 
 class ServerProcess(Process):

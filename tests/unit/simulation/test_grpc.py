@@ -223,3 +223,23 @@ def test_a_malformed_request_is_shown_as_such():
     run = passes(test)
     assert any("Range (malformed)" in str(entry) for entry in run.timeline)
     assert not any(trigger.is_serializable for trigger in run.triggers)
+
+
+@pytest.mark.slow
+def test_a_response_has_the_size_limit_of_grpcio():
+    def code_of_a_large_read(world, *options):
+        with grpc.insecure_channel(world.endpoints[0], options) as channel:
+            return (
+                stub(channel, "KV/Range")
+                .future(rpc_pb2.RangeRequest(key=b"a", range_end=b"z"))
+                .code()
+            )
+
+    def test(world):
+        for key in "abcd":
+            world.blocking_client().put(key, bytes(2**20))
+        assert code_of_a_large_read(world) is grpc.StatusCode.RESOURCE_EXHAUSTED
+        unlimited = "grpc.max_receive_message_length", -1
+        assert code_of_a_large_read(world, unlimited) is grpc.StatusCode.OK
+
+    assert simulate(test, members=1).error is None

@@ -222,22 +222,3 @@ def test_an_exit_hides_no_assertion():
 
 def test_an_exit_of_the_test_itself_is_refused():
     assert isinstance(simulate(lambda world: exit_at_once(), members=1).error, NotSimulated)
-
-
-class Shop:
-    lock = threading.RLock()
-
-    def sell(self):
-        if self.lock.acquire(blocking=False):
-            time.sleep(1)
-            self.lock.release()
-
-
-def test_a_lock_of_a_class_is_reported_only_if_it_kept_another_worker_out():
-    def two_threads():
-        threading.Thread(target=Shop().sell).start()
-        Shop().sell()
-
-    assert error_of(two_threads) is None
-    with pytest.warns(UserWarning, match=r"the lock Shop\.lock kept one worker out"):
-        simulate(lambda world: world.run(Shop().sell, Shop().sell), members=1)

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from kvstore.simulation import simulate
+from kvstore.simulation import Fault, simulate
 
 
 async def hang_up(reader, writer):
@@ -66,9 +66,47 @@ async def a_port_has_one_server():
         assert raised.value.errno == errno.EADDRINUSE
 
 
+async def the_loop_works_on_socket_objects():
+    loop = asyncio.get_running_loop()
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
+        server.settimeout(0)
+        client.settimeout(0)
+        await loop.sock_connect(client, server.getsockname())
+        with (await loop.sock_accept(server))[0] as accepted:
+            await loop.sock_sendall(accepted, b"abc")
+        assert await loop.sock_recv(client, 1) == b"a"
+        reader, writer = await asyncio.open_connection(sock=client)
+        assert writer.get_extra_info("socket").getpeername() == server.getsockname()
+        assert await reader.read() == b"bc"
+        writer.close()
+        await writer.wait_closed()
+
+
+async def a_server_takes_a_bound_socket():
+    sock = socket.create_server(("127.0.0.1", 0))
+    async with await asyncio.start_server(hang_up, sock=sock) as server:
+        reader, writer = await connect(server)
+        assert await reader.read() == b""
+        writer.close()
+        await writer.wait_closed()
+
+
+async def a_reader_is_called_while_there_is_data():
+    loop, received = asyncio.get_running_loop(), asyncio.Queue()
+    first, second = socket.socketpair()
+    with first, second:
+        loop.add_reader(second, lambda: received.put_nowait(second.recv(1)))
+        first.send(b"ab")
+        assert await received.get() + await received.get() == b"ab"
+        assert [loop.remove_reader(second), loop.remove_reader(second)] == [True, False]
+
+
 @pytest.mark.parametrize(
     "program",
     [
+        the_loop_works_on_socket_objects,
+        a_server_takes_a_bound_socket,
+        a_reader_is_called_while_there_is_data,
         writing_to_a_closed_peer_fails,
         writing_after_the_end_fails,
         a_port_has_one_server,
@@ -133,3 +171,51 @@ def test_blocking_calls_fail_as_they_do_outside(program):
     outcomes = []
     assert simulate(lambda _: outcomes.append(program()), members=1, time_limit=60).error is None
     assert outcomes == [program()]
+
+
+def keep_alive(sock):
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(
+        socket.IPPROTO_TCP, vars(socket).get("TCP_KEEPIDLE") or socket.TCP_KEEPALIVE, 20
+    )
+
+
+@pytest.mark.parametrize(
+    ("prepare", "outcome"),
+    [
+        (lambda sock: None, (TimeoutError, 30)),
+        (lambda sock: time.sleep(5) or sock.send(b"x"), (ConnectionResetError, 5)),
+        (keep_alive, (ConnectionResetError, 21)),
+    ],
+)
+def test_a_dropped_connection_is_noticed_only_by_sending_or_by_a_keepalive(prepare, outcome):
+    def job():
+        began = time.monotonic()
+        with socket.create_connection(("m1", 2379), timeout=30) as sock:
+            prepare(sock)
+            return outcome_of(lambda: sock.recv(1))[0], round(time.monotonic() - began)
+
+    async def test(world):
+        worker = world.start(job)
+        await asyncio.sleep(1)
+        world.inject(Fault.DROP_CONNECTIONS, worker=worker)
+        await world.heal()
+        assert await worker == outcome
+
+    assert simulate(test, members=1).error is None
+
+
+def test_the_watch_of_the_client_outlives_a_dropped_connection():
+    async def follow(client):
+        async with client.watch("k") as watch:
+            return (await anext(aiter(watch))).kv.value
+
+    async def test(world):
+        worker = world.start(follow(world.client()))
+        await asyncio.sleep(2)
+        await world.client().put("k", "v")
+        assert await worker == b"v"
+
+    run = simulate(test, "0 drop_connections@1.1+1", members=1)
+    assert (run.error, len(run.plan.faults)) == (None, 1)
+    assert run.virtual_s > 5

@@ -193,10 +193,9 @@ def test_a_lock_and_a_queue_of_a_module_work():
         world.start(job)
         world.start(job)
         assert MODULE_QUEUE.get() + MODULE_QUEUE.get() == 2
-        assert world.now > 20
+        assert 10 < world.now < 20
 
-    with pytest.warns(UserWarning, match=r"test_threads\.MODULE_LOCK .* may hide a race"):
-        passes(test)
+    passes(test)
 
 
 @dataclasses.dataclass

@@ -272,3 +272,15 @@ def test_a_timeout_of_the_test_runner_is_not_taken_for_the_result_of_a_run():
 
     with pytest.raises(pytest.fail.Exception, match="Timeout"):
         simulate(lambda world: world.run(interrupted), members=1)
+
+
+@pytest.mark.parametrize("fault", ["lose_response", "lose_request", "delay_request"])
+def test_with_request_ids_a_write_that_times_out_is_applied_once(fault):
+    async def test(world):
+        await world.use_request_ids()
+        await world.run(world.client().put("k", "v"))
+        assert len(list(world.history())) == 1
+
+    run = simulate(test, f"0 {fault}@1.2/1")  # the first request gets a ticket
+    assert run.error is None
+    assert sum("put 'k' = 'v'" in str(entry) for entry in run.timeline) == 2

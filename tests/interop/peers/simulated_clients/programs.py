@@ -1,4 +1,7 @@
-"""Programs on unmodified clients from PyPI. Each asserts what its library promises."""
+"""Programs on unmodified clients from PyPI. Each asserts what its library promises.
+
+Without faults, those that are explored return whether they got their work done.
+"""
 
 import asyncio
 import contextlib
@@ -10,6 +13,7 @@ from functools import partial
 import aetcd
 import etcd
 import etcd3gw
+import httpx
 import tooz
 import tooz.drivers.etcd3gw
 from patroni.dcs.etcd3 import Etcd3
@@ -156,10 +160,23 @@ async def aetcd_excludes(world):
     await world.run(*(partial(work, endpoint) for endpoint in world.endpoints[:2]))
 
 
-PROGRAMS = {each.__name__: each for each in (patroni, tooz_lock, aetcd_lock)}
-"""Without faults, each returns whether it got its work done."""
+async def async_httpx(world):
+    """Two workers write through the JSON gateway, with several requests at a time."""
 
-BUGS = [
+    async def write(endpoint):
+        async with httpx.AsyncClient(base_url=f"http://{endpoint}") as client:
+            puts = (client.post("/v3/kv/put", json={"key": key}) for key in ("YQ==", "Yg=="))
+            for response in await asyncio.gather(*puts):
+                response.raise_for_status()
+
+    jobs = (partial(write, endpoint) for endpoint in world.endpoints[:2])
+    for worker in [world.start(job, restart=True) for job in jobs]:
+        await worker
+    assert list(world.contents()) == [b"a", b"b"]
+    return True
+
+
+PINNED_BUGS = [
     (aetcd_excludes, "498466 lose_request@1.4", "inside the block without the lock"),
     (tooz_translates_errors, "0 lose_request@1.1/45", "ConnectionTimeoutError"),
     (patroni_starts, "0 power_cut@1.2/12", "EtcdConnectionFailed"),
