@@ -9,6 +9,7 @@ import shlex
 import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -251,3 +252,22 @@ def test_a_program_that_cannot_be_replayed_is_refused(store: Cluster) -> None:
     file.write_text("[]")
     with pytest.raises(CannotVerify, match="is not a saved program"):
         verify(store.endpoints, replay=file)
+
+
+def test_a_compaction_does_not_excuse_a_store_that_stops_responding() -> None:
+    def compact_and_hang(_: Proxy, request: Any) -> None:
+        if request.key.endswith(b"k/0"):
+            other.compact(other.put("unrelated", "").header.revision)
+            has_ended.wait()
+
+    has_ended, defect = threading.Event(), Defect(pb.RangeRequest, "", "", compact_and_hang)
+    with (
+        Cluster(1) as cluster,
+        cluster.client() as other,
+        wrong_store(cluster.endpoints[0], defect) as proxy,
+    ):
+        try:
+            result = run(proxy.endpoint, "get 0 0, get 0 0, get 0 0", programs=1, timeout_s=2)
+        finally:
+            has_ended.set()
+    assert "stopped responding" in result.problem

@@ -55,6 +55,7 @@ class _Execution:
         self._actors = [self._actor(number) for number in range(CLIENTS)]
         self._stopping = threading.Event()
         self._troubles: list[str] = []
+        self._has_timed_out = False
 
     def _actor(self, number: int) -> Actor:
         # A client keeps to one member, or else all would soon be waiting for a faulty one.
@@ -90,6 +91,7 @@ class _Execution:
             witnessed=witnessed,
             is_compacted=is_compacted,
             trouble=next(iter(self._troubles), ""),
+            has_timed_out=self._has_timed_out,
         )
 
     @contextlib.contextmanager
@@ -99,9 +101,13 @@ class _Execution:
             yield
         except (Unavailable, OutcomeUnknown) as error:
             self._troubles.append(f"the store has stopped responding: {error}")
+            self._has_timed_out = True
+        except (TimeoutError, MemberDidNotStart) as error:
+            self._troubles.append(str(error))
+            self._has_timed_out = True
         except WatchCanceled as error:
             self._troubles.append(f"the store has canceled a watch: {error}")
-        except (TimeoutError, MemberDidNotStart, NotWitnessed, Compacted) as error:
+        except (NotWitnessed, Compacted) as error:
             self._troubles.append(str(error))
 
     def _watches(self) -> list[Watch]:

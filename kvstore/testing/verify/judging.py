@@ -30,6 +30,8 @@ class Recording:
     is_compacted: bool
     trouble: str
     """Why the program did not run to its end."""
+    has_timed_out: bool = False
+    """Whether a request, a watch or an expiry was overdue, which no compaction explains."""
 
 
 @dataclass(frozen=True, slots=True)

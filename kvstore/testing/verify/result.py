@@ -76,7 +76,10 @@ class Verification:
         if self.problem:
             yield self.problem
         elif self.verdict is Verdict.UNKNOWN:
-            yield "No violation, but some guarantees were never exercised. Search for longer."
+            yield (
+                "No violation, but some guarantees were never exercised. "
+                "Search for longer, and without --replay."
+            )
         yield (
             f"verdict: {_WORDS[self.verdict]} "
             f"({self.programs} programs, {self.operations} operations, seed {self.seed})"

@@ -199,7 +199,7 @@ class _Search:
             return False
         if not judgment.doubt:
             self._exercised += exercised(judgment.report.history)
-        elif recording.is_compacted:
+        elif recording.is_compacted and not recording.has_timed_out:
             self._say(f"program {self._programs} does not count: its revisions were compacted")
         else:
             self._failure = self._failure or (script, judgment)
