@@ -4,6 +4,7 @@ Most start processes but are not marked `slow`: they are the project's main uses
 the tests includes them.
 """
 
+import asyncio
 import os
 import runpy
 import select
@@ -19,12 +20,13 @@ from typing import NamedTuple
 import pytest
 import yaml
 
-from kvstore_kube.informer import resource
+from kvstore_kube.informer import ApiError, SharedInformers, resource
 from kvstore_kube.informer.api import PatchKind, Ref
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.resources import CONFIG_MAPS
 from kvstore_kube.kube_api.resource import Resource
+from tests.support.clusters.process import wait_until
 from tests.support.ports import free_base_port
 from tests.support.readme import ROOT, Block, blocks
 
@@ -175,6 +177,21 @@ async def test_replicas_of_the_controller_take_turns_with_the_rights_of_its_mani
                 warning = next_line(second)
                 assert warning.startswith("WARNING greetings: reconcile of team/a failed")
                 assert "immutable" in warning
+
+
+async def test_a_forgotten_namespace_or_crd_is_named(
+    local_cluster: LocalCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    connection = from_kubeconfig(local_cluster.directory / ".kvstore/local/kube/kubeconfig")
+    async with HttpApi(connection, field_manager="test") as api, asyncio.TaskGroup() as tasks:
+        with pytest.raises(ApiError, match=r"the ConfigMap has no metadata\.namespace"):
+            await api.create(CONFIG_MAPS, {"metadata": {"name": "a"}})
+        informers = SharedInformers(api)
+        informers.store(Resource(group="a.b", version="v1", kind="Widget", plural="widgets"))
+        watching = tasks.create_task(informers.run())
+        await asyncio.to_thread(wait_until, lambda: "widgets" in caplog.text, TIMEOUT_S, "no log")
+        watching.cancel()
+    assert "widgets in a.b/v1 failed: 404 page not found; is its CRD installed?" in caplog.text
 
 
 @pytest.mark.slow

@@ -56,7 +56,10 @@ class Controller(ABC):
         if error is None:
             self.queue.forget(key)
         else:
-            if not (isinstance(error, ApiError) and is_conflict(error)):
+            # `_work` has logged any other error, with its traceback.
+            if isinstance(error, Unreachable) or (
+                isinstance(error, ApiError) and not is_conflict(error)
+            ):
                 _log(self.name or type(self).__name__, key, error)
             self.queue.retry(key, self.clock.monotonic())
         self.queue.done(key)
@@ -79,7 +82,9 @@ class Controller(ABC):
             except (ApiError, Unreachable) as error:
                 self.reconciled(key, error)
             except Exception as error:  # a bug triggered by one object must not stop the others
-                logger.exception("reconcile failed", extra={"controller": self.name, "key": key})
+                logger.exception(
+                    "reconcile of %s failed", key, extra={"controller": self.name, "key": key}
+                )
                 self.reconciled(key, error)
             else:
                 self.reconciled(key, None)
@@ -111,7 +116,6 @@ async def run_controllers(
 
 def _log(name: str, key: str, error: Exception) -> None:
     extra = {"controller": name, "key": key, "error": str(error)}
-    cause = error if isinstance(error, ApiError | Unreachable) else repr(error)
     logger.warning(
-        "%s: reconcile of %s failed and will be retried: %s", name, key, cause, extra=extra
+        "%s: reconcile of %s failed and will be retried: %s", name, key, error, extra=extra
     )

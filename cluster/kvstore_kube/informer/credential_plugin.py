@@ -21,6 +21,7 @@ API_VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io
 INTERACTIVE_MODES = ("Never", "IfAvailable", "Always")
 TIMEOUT_S = 30.0
 INTERACTIVE_TIMEOUT_S = 300.0
+_STDERR_TIMEOUT_S = 2.0
 _OUTPUT_BYTES_MAX = 1024 * 1024
 _SHOWN_CHARS_MAX = 1000
 _STDOUT, _STDERR = 1, 2
@@ -95,6 +96,8 @@ class CredentialPlugin:
         try:
             async with asyncio.timeout(timeout_s):
                 await output.is_complete.wait()
+            if process.get_returncode() and not is_interactive:  # the cause may be on its way
+                await asyncio.wait([output.stderr_closed], timeout=_STDERR_TIMEOUT_S)
         except TimeoutError:
             raise self._failed(f"did not finish in {timeout_s:g} s{output.complaint()}") from None
         finally:
@@ -143,6 +146,7 @@ class _Output(asyncio.SubprocessProtocol):
         self.has_exited = asyncio.Event()
         self.is_complete = asyncio.Event()
         """Does not wait for the end of stderr, which a daemon of the plugin may inherit."""
+        self.stderr_closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._has_closed_stdout = False
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
@@ -154,6 +158,8 @@ class _Output(asyncio.SubprocessProtocol):
 
     def pipe_connection_lost(self, fd: int, exc: Exception | None) -> None:
         self._has_closed_stdout |= fd == _STDOUT
+        if fd == _STDERR:
+            self.stderr_closed.set_result(None)
         self._check()
 
     def process_exited(self) -> None:

@@ -42,6 +42,7 @@ _REQUESTS_MAX = 100
 _LEASES = "/apis/coordination.k8s.io/"
 _REQUEST_TIMEOUT_S = 60
 _WATCH_TIMEOUT_S = 300
+_WRONG_PATH = (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
 _decode = msgspec.json.decode
 _encode = msgspec.json.encode
 
@@ -148,7 +149,13 @@ class HttpApi:
     async def create(self, resource: Resource, body: JsonObject) -> JsonObject:
         """Create an object in its `metadata.namespace`."""
         path = path_of(resource, namespace_of(body))
-        return await self._call("POST", path, self._owned(), body)
+        try:
+            return await self._call("POST", path, self._owned(), body)
+        except ApiError as error:
+            if error.code not in _WRONG_PATH or not resource.is_namespaced or namespace_of(body):
+                raise
+            message = f"{error.message} (the {resource.kind} has no metadata.namespace)"
+            raise ApiError(error.code, error.reason, message, details=error.details) from None
 
     async def post(self, ref: Ref, subresource: str, body: JsonObject) -> JsonObject:
         """Post to a subresource."""
@@ -272,7 +279,7 @@ def _error(code: int, content: bytes) -> ApiError:
     try:
         status = _decode(content)
     except msgspec.DecodeError:
-        return ApiError(code, "", content[:200].decode(errors="replace"))
+        return ApiError(code, "", content[:200].decode(errors="replace").strip())
     return _status_error(status, code)
 
 

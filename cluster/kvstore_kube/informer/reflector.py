@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from http import HTTPStatus
 
 from kvstore.base.entropy import Entropy
 from kvstore_kube.informer.api import (
@@ -118,10 +119,13 @@ class Reflector:
 
     async def _wait(self, error: Exception) -> None:
         delay_s = self._backoff.next_delay_s()
+        is_unserved = isinstance(error, ApiError) and error.code == HTTPStatus.NOT_FOUND
         logger.warning(
-            "list or watch of %s failed: %s",
+            "list or watch of %s in %s failed: %s%s",
             self._resource.plural,
+            self._resource.api_version,
             error,
+            "; is its CRD installed?" if is_unserved and self._resource.is_custom else "",
             extra={"resource": self._resource.plural, "error": str(error), "retry_s": delay_s},
         )
         await asyncio.sleep(delay_s)

@@ -7,6 +7,11 @@ from kvstore_kube.kube_api.resource import Resource
 def resource(api_version: str, plural: str) -> Resource:
     """Return a built-in resource: `resource("apps/v1", "deployments")`."""
     group, _, version = api_version.rpartition("/")
+    if (group, version, plural) not in BY_PLURAL:
+        raise KeyError(
+            f"{api_version} has no built-in resource {plural}: give the plural in lower case, such"
+            " as configmaps, or describe a custom resource with Resource(...)"
+        )
     return BY_PLURAL[group, version, plural]
 
 

@@ -155,7 +155,8 @@ def test_an_exception_in_reconcile_is_shown_and_a_failed_assertion_fails_the_tes
 
     run = simulate(test, members=1)
     assert "the second call" in str(run.error)
-    assert "reconcile failed: KeyError(<object object>)" in [entry.text for entry in run.timeline]
+    shown = "reconcile of default/a failed: KeyError(<object object>)"
+    assert shown in [entry.text for entry in run.timeline]
 
 
 def test_until_does_not_count_the_time_of_a_fault():

@@ -9,7 +9,7 @@ from aiohttp import web
 from kvstore_kube.informer.api import Ref
 from kvstore_kube.informer.connection import Connection
 from kvstore_kube.informer.http_api import HttpApi
-from kvstore_kube.informer.resources import CONFIG_MAPS, LEASES
+from kvstore_kube.informer.resources import CONFIG_MAPS, LEASES, resource
 
 pytestmark = pytest.mark.slow
 
@@ -76,3 +76,8 @@ async def test_a_lease_is_renewed_though_all_requests_wait(server: tuple[Server,
         for request in requests:
             request.cancel()
         await asyncio.gather(*requests, return_exceptions=True)
+
+
+def test_an_unknown_resource_is_explained() -> None:
+    with pytest.raises(KeyError, match="no built-in resource ConfigMap: give the plural"):
+        resource("v1", "ConfigMap")

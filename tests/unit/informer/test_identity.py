@@ -236,6 +236,7 @@ async def test_a_plugin_runs_again_after_a_refusal_or_an_expiry(site: Site) -> N
         (plugin("echo session expired >&2; exit 3"), "status 3: session expired. Run it in a"),
         (plugin("", command="./missing", installHint="Ask Ann."), "cannot be started.*Ask Ann"),
         (plugin("", interactiveMode="Always"), "needs a terminal"),
+        (plugin("(sleep 0.05; echo late) >&2 & exit 3"), "status 3: late"),
         (plugin("read password"), "exited with status 1"),
         (plugin("echo SECRET"), "no valid ExecCredential"),
         (plugin("echo []"), "its kind is not"),
