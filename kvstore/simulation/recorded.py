@@ -30,6 +30,8 @@ def replay_variants(
     __tracebackhide__ = True
     if not any(fault.kind in _OF_MEMBERS for fault in plan.faults):
         return
+    # A kill may get a partition at the same time, which only hides it from the peers.
+    campaign = replace(campaign, faults=~Fault.NONE, max_faults=2 * len(plan.faults))
     runs = (campaign.judged(run, each) for each in _variants(plan) if campaign.allows(each))
     if (failed := next((each for each in runs if each.error is not None), None)) is None:
         return

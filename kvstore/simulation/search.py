@@ -97,6 +97,8 @@ def simulated(  # noqa: PLR0913  # keyword-only options
     if max_duration is not None and not max_duration > 0:
         raise ValueError(f"max_duration is a positive number of seconds, not {max_duration}")
     pinned = [Plan.parse(text) for text in ([replay] if isinstance(replay, str) else replay)]
+    if ~SIMULATED in faults:  # a complement such as ~Fault.KILL_WORKER does not ask for it by name
+        faults &= ~Fault.DROP_CONNECTIONS
     campaign = functools.partial(Campaign, faults & SIMULATED, max_faults, max_duration)
     options = _Options(members, seeds, time_limit, pinned, campaign)
 

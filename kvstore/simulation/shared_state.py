@@ -1,22 +1,27 @@
 """Finds the globals that several workers use, and that real processes would each have their own of.
 
-Those are the ones that change during a run, and those that look like a process's identity.
+Those are the ones that change during a run, look like a process's identity, or keep others out.
 """
 
+import asyncio
 import itertools
 import os
 import re
 import socket
 import sys
+import threading
 import uuid
 from collections import defaultdict, deque
 from collections.abc import Iterator
 from types import FrameType, ModuleType
 
 from kvstore.simulation.fakes.frames import is_application
+from kvstore.simulation.fakes.locks import AsyncModuleLock, ModuleLock
 from kvstore.simulation.fakes.loop import Process, VirtualLoop
 
 _RANDOM_ID = re.compile(r"(?=\d*[a-f])[0-9a-f]{8}")
+_OWN_LOCKS = ModuleLock, AsyncModuleLock
+_SHARED_LOCKS = threading.Semaphore, threading.Condition, asyncio.Semaphore, asyncio.Condition
 _NAMES_MAX = 5
 
 
@@ -40,7 +45,10 @@ class SharedState:
         process = self._loop.current_process
         if not (process.is_worker and is_application(frame)):
             return
-        for name, value in _named_by(frame):
+        for variable, value in _named_by(frame):
+            name = f"what {variable} guards" if issubclass(type(value), _OWN_LOCKS) else variable
+            if issubclass(type(value), _OWN_LOCKS + _SHARED_LOCKS):
+                self._suspects.add(name)
             self._users[name].add(process)
             now = summary(value)
             if self._first_seen.setdefault(name, now) != now or self._is_identity(value):

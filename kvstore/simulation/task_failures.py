@@ -10,7 +10,7 @@ from typing import Any
 
 from kvstore.base.errors import KvstoreError
 from kvstore.simulation.call_sites import TRANSPORTS
-from kvstore.simulation.fakes.loop import Process
+from kvstore.simulation.fakes.loop import Interrupted, Process
 from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.fakes.threads import ThreadLoop
 
@@ -103,14 +103,20 @@ class TaskFailures:
 def _error_of(task: asyncio.Task[Any]) -> BaseException | None:
     """Return a task's exception without marking it as retrieved. An exit is judged elsewhere."""
     error = task._exception  # noqa: SLF001
-    return None if isinstance(error, SystemExit) else error
+    return None if isinstance(error, SystemExit | Interrupted) else error
 
 
 def assertion_behind(error: BaseException | None) -> BaseException | None:
-    """Return the failed assertion that an exception is, or that was being handled when it came."""
-    while error is not None and not _is_assertion(error):
-        error = error.__context__
-    return error
+    """Return the failed assertion that an exception is, has in its group, or was raised after."""
+    pending, seen = [error], set()
+    while pending:
+        if (error := pending.pop()) is not None and id(error) not in seen:
+            if _is_assertion(error):
+                return error
+            seen.add(id(error))
+            pending += (error.__cause__, error.__context__)
+            pending += error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+    return None
 
 
 def _is_assertion(error: BaseException) -> bool:

@@ -52,10 +52,10 @@ def run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
     raise_if_failed(calm, run)
     check_replay(calm, run(0), run)
     is_calm = not any(entry.is_fault for entry in calm.timeline)
-    if crashes := [cause for cause in calm.restarts if cause.isidentifier() and is_calm]:
+    if crashes := [cause for cause in calm.restarts if cause != "status 0" and is_calm]:
         warnings.warn(
             f"a worker was restarted after {crashes[0]}, even without faults, so the test"
-            " may check nothing. To see the exception, start it without restart=",
+            " may check nothing. To see the cause, start it without restart=",
             stacklevel=1,
         )
     if needs_requests and not calm.triggers:

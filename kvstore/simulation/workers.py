@@ -3,12 +3,13 @@
 import asyncio
 import contextvars
 import inspect
+import signal
 from collections import Counter
 from collections.abc import Callable, Coroutine, Generator
 from random import Random
 from typing import Any, Generic, TypeVar
 
-from kvstore.simulation.fakes.loop import Process
+from kvstore.simulation.fakes.loop import Interrupted, Process
 from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.fakes.thread_library import awaited_threads, join_threads
 from kvstore.simulation.hypothesis_hooks import is_control_flow
@@ -151,7 +152,7 @@ class Worker(Generic[Result]):
     async def _call(self, process: Process, function: Any) -> Any:
         try:
             result = await self._loop.call(function)
-        except (Exception, SystemExit) as error:
+        except (Exception, SystemExit, asyncio.CancelledError, Interrupted) as error:
             if not (process.is_alive and self._is_an_exit(error)):
                 raise
             if threads := awaited_threads(self._loop, process):
@@ -180,13 +181,17 @@ class Worker(Generic[Result]):
         policy = self._restart_policy
         if assertion_behind(error) is not None or is_control_flow(error):
             return False
-        if isinstance(error, SystemExit):
-            return bool(policy) or _status_of(error) == 0
+        if isinstance(error, SystemExit) and _status_of(error) == 0:
+            return True
+        if isinstance(error, Interrupted):
+            return True
         return all(map(policy, _leaves(error))) if callable(policy) else policy
 
     def _raised(self, error: BaseException) -> None:
         if not self._is_an_exit(error):
             self._loop.failed(assertion_behind(error) or error)
+        elif isinstance(error, Interrupted):
+            self._exit(-signal.SIGINT)
         elif isinstance(error, SystemExit):
             self._exit(_status_of(error))
         else:

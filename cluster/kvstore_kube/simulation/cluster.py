@@ -131,7 +131,7 @@ class SimulatedCluster:
         Args:
             main: an async or plain function without arguments. It is called again after a kill.
             name: its name in the timeline.
-            restart: as for `World.start`. By default, it is restarted after it exits, or raises
+            restart: as for `World.start`. By default, it is restarted after `sys.exit(0)`,
                 `LeadershipLost`, `Unreachable` or an `ApiError` of the 5xx class, and any other
                 exception fails the test. With another client library, pass True.
         """

@@ -35,6 +35,10 @@ _UNWIND_ROUNDS_MAX = 100
 _PROCESS: contextvars.ContextVar["Process"] = contextvars.ContextVar("process")
 
 
+class Interrupted(KeyboardInterrupt):
+    """A simulated process's SIGINT, as opposed to the test runner's."""
+
+
 class Process:
     """A group of tasks, timers and sockets that is paused and killed as a whole."""
 
@@ -60,7 +64,7 @@ class Process:
         """Gets the exceptions that it logs."""
         self.exit: Callable[[int], None] | None = None
         """Ends it with a status. Only a worker can exit."""
-        self.system_exit: Callable[[SystemExit], None] | None = None
+        self.system_exit: Callable[[BaseException], None] | None = None
         """Gets the `SystemExit` of one of its tasks, callbacks or signal handlers."""
         self.pid: int | None = None
         """Only a worker has one of its own."""
@@ -156,7 +160,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                 for handle, process in ready:
                     try:
                         self._run(handle, process)
-                    except SystemExit as error:  # ends a simulated process, not the test runner
+                    except (SystemExit, Interrupted) as error:  # must not end the test runner
                         if not process.is_user_code:
                             raise
                         self.system_exit(process, error)
@@ -193,7 +197,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self._ready.extend((handle, process) for handle in process.held)
         process.held.clear()
 
-    def system_exit(self, process: Process, error: SystemExit) -> None:
+    def system_exit(self, process: Process, error: BaseException) -> None:
         """Let a worker exit. The exit of any other process fails the run."""
         if process.is_alive:
             (process.system_exit or self.failed)(error)

@@ -11,7 +11,7 @@ import zlib
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-from kvstore.simulation.fakes.loop import FIRST_PID, Process, VirtualLoop
+from kvstore.simulation.fakes.loop import FIRST_PID, Interrupted, Process, VirtualLoop
 from kvstore.simulation.fakes.patches import Patch, either
 from kvstore.simulation.fakes.threads import MAIN_THREAD, Killed, entered, here, simulating
 
@@ -74,11 +74,16 @@ def _set_handler(number: int, handler: object) -> object:
 def _raise_signal(number: int) -> None:
     """Run the handler in the calling thread. Its exit ends the process, as in the main thread."""
     process, handler = _process(), _get_handler(number)
+    is_main = here.thread is None or here.thread.name == MAIN_THREAD
+    if number == signal.SIGINT and handler in (signal.SIG_DFL, signal.default_int_handler):
+        if is_main and process.is_worker:
+            raise Interrupted
+        _exit(-number)
     if callable(handler):
         try:
             handler(number, None)
         except SystemExit as error:
-            if here.thread is not None and here.thread.name != MAIN_THREAD:
+            if here.thread is not None and not is_main:
                 here.thread.loop.system_exit(process, error)
             raise
     elif handler == signal.SIG_DFL and signal.Signals(number).name not in _IGNORED_SIGNALS:

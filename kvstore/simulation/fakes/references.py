@@ -6,6 +6,7 @@ defaults of its functions and dataclasses. Each worker gets its own of a module'
 
 import contextlib
 import sys
+import threading
 from collections.abc import Iterable, Iterator
 from types import CellType, FunctionType, ModuleType
 from typing import Any
@@ -57,6 +58,8 @@ class References:
                 yield from self._in_function(value)
             elif issubclass(type(value), type) and vars(value).get("__module__") == name:
                 yield from self._in_class(value)
+            elif _is_singleton(value, module):
+                yield from _locks_of(value)
 
     def _in_class(self, owner: type) -> Iterator[_Reference]:
         for attribute, value in list(vars(owner).items()):
@@ -75,6 +78,27 @@ class References:
             yield function, "__defaults__", function.__defaults__
         if any(id(value) in self._fakes for value in (function.__kwdefaults__ or {}).values()):
             yield function, "__kwdefaults__", function.__kwdefaults__
+
+
+class _Attributes:
+    """Shares an instance's `__dict__`, so that one of a frozen class can be changed too."""
+
+
+def _is_singleton(value: object, module: ModuleType) -> bool:
+    """Whether this is an instance of a class of the module's own package, and not a library's."""
+    package = str(type(value).__module__).partition(".")[0]
+    is_library = "-packages" in str(vars(module).get("__file__"))
+    is_instance = bool(type(value).__dictoffset__) and not issubclass(type(value), type)
+    return package == module.__name__.partition(".")[0] and is_instance and not is_library
+
+
+def _locks_of(instance: object) -> Iterator[_Reference]:
+    owner = _Attributes()
+    owner.__dict__ = held = object.__getattribute__(instance, "__dict__")
+    if threading.Condition not in map(type, held.values()):  # which would keep the real lock
+        yield from (
+            (owner, key, each) for key, each in held.items() if type(each) in locks.REAL_TYPES
+        )
 
 
 def _get(owner: Any, attribute: str) -> object:

@@ -31,7 +31,9 @@ from kvstore.simulation.fakes.threads import (
 _ATTRIBUTE = "_simulated_thread"
 _OWNER = "_simulated_process"
 _POOL_SETTINGS = frozenset({"_initializer", "_initargs", "_create_worker_context", "_shutdown"})
+_CALLS = "_simulated_calls"
 _Pool = pools.ThreadPoolExecutor
+_real_submit, _real_shutdown = _Pool.submit, _Pool.shutdown
 
 
 def _start(handle: Any) -> None:
@@ -139,16 +141,21 @@ def _in_own_pool(method: Any) -> Any:
             pool = process.own(pool, partial(like, pool))
         return method(pool, *args, **options)
 
-    return either(method, call)
+    return call
 
 
-_shut_down_own_pool = _in_own_pool(_Pool.shutdown)
+def _submit(pool: Any, /, *args: Any, **options: Any) -> object:
+    call = _real_submit(pool, *args, **options)
+    vars(pool).setdefault(_CALLS, []).append(call)
+    return call
 
 
 def _shut_down(pool: Any, wait: bool = True, **options: Any) -> None:  # noqa: FBT001, FBT002
-    """Let a coroutine leave `with pool:`. It has awaited its calls, and cannot join the threads."""
-    is_awaited = here.loop is not None and here.thread is None and pool in here.loop.awaited_pools
-    _shut_down_own_pool(pool, wait and not is_awaited, **options)
+    """Let a coroutine leave `with pool:`, unless it would have to wait for a submitted call."""
+    if here.loop is not None and here.thread is None:
+        submitted = set(vars(pool).get(_CALLS, ())) - here.loop.awaited_calls
+        wait = wait and not all(call.done() for call in submitted)
+    _real_shutdown(pool, wait, **options)
 
 
 def _is_unwinding() -> bool:
@@ -199,8 +206,8 @@ _PATCHES: list[Patch] = [
     (logging.Logger, "handle", _log),
     (warnings, "_showwarnmsg", _show_warning),
     (_Pool, "__init__", either(_Pool.__init__, _create_pool)),
-    (_Pool, "submit", _in_own_pool(_Pool.submit)),
-    (_Pool, "shutdown", _shut_down),
+    (_Pool, "submit", either(_real_submit, _in_own_pool(_submit))),
+    (_Pool, "shutdown", either(_real_shutdown, _in_own_pool(_shut_down))),
     *numbered(threading.Thread),
     *numbered(concurrent.futures.Future),
     (concurrent.futures.Future, "set_exception", _set_exception),

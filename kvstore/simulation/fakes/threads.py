@@ -332,8 +332,8 @@ class ThreadLoop(VirtualLoop):
         self.abandoned: list[threading.Thread] = []
         self.failed_calls: list[tuple[Process, Future[Any]]] = []
         """The futures of thread pools that hold an exception."""
-        self.awaited_pools: set[Executor] = set()
-        """Those that `run_in_executor` has used."""
+        self.awaited_calls: set[Future[Any]] = set()
+        """Those that `run_in_executor` has submitted to a pool."""
         self.serial_numbers = itertools.count(1001)
         """For threads, and for objects that would otherwise be told apart by their addresses."""
         self.has_blocking_code = False
@@ -423,8 +423,9 @@ class ThreadLoop(VirtualLoop):
             return func(*args)
 
         if isinstance(pool := executor or process.default_executor, ThreadPoolExecutor):
-            self.awaited_pools.add(pool)
-            return asyncio.wrap_future(pool.submit(call_late), loop=self)
+            call = pool.submit(call_late)
+            self.awaited_calls.add(call)
+            return asyncio.wrap_future(call, loop=self)
         future = self.create_future()
 
         def start() -> None:

@@ -42,6 +42,16 @@ def terminate():
     os.kill(os.getpid(), signal.SIGTERM)
 
 
+def interrupt():
+    signal.raise_signal(signal.SIGINT)
+
+
+def exit_after_an_interrupt():
+    with contextlib.suppress(KeyboardInterrupt):
+        interrupt()
+    sys.exit()
+
+
 def terminate_from_a_thread():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     threading.Thread(target=terminate).start()
@@ -65,6 +75,8 @@ async def shut_down_on_a_signal():
         (lambda: asyncio.run(exit_in_a_task()), 0),
         (terminate, -signal.SIGTERM),
         (terminate_from_a_thread, 0),
+        (interrupt, -signal.SIGINT),
+        (exit_after_an_interrupt, 0),
         (shut_down_on_a_signal, 0),
         (lambda: asyncio.run(shut_down_on_a_signal()), 0),
     ],
@@ -83,7 +95,7 @@ def test_a_job_that_returns_is_not_restarted():
 
 def test_a_function_chooses_the_exceptions_that_lead_to_a_restart():
     errors = [KeyError(), ExceptionGroup("", [OSError()]), SystemExit("no leader")]
-    worker, error = ended(lambda: fail(errors.pop()), restart=lambda e: isinstance(e, OSError))
+    worker, error = ended(lambda: fail(errors.pop()), restart=lambda e: not isinstance(e, KeyError))
     assert (worker.restarts, type(error)) == (["status 1", "OSError"], KeyError)
 
 
@@ -98,6 +110,25 @@ def test_a_restart_hides_no_assertion(cleanup):
     worker, error = ended(job, restart=True)
     assert worker.restarts == []
     assert AssertionError in {type(error), type(error.__context__)}
+
+
+def test_a_restart_hides_no_assertion_that_is_the_cause_of_an_error_in_a_group():
+    wrapped = OSError()
+    wrapped.__cause__ = AssertionError()
+    _, error = ended(lambda: fail(ExceptionGroup("", [wrapped])), restart=True)
+    assert error.exceptions == (wrapped,)
+
+
+def test_a_function_can_refuse_the_restart_after_a_failing_exit():
+    assert isinstance(ended(lambda: sys.exit(1), restart=lambda _: False)[1], SystemExit)
+
+
+def test_a_job_that_its_own_shutdown_cancels_is_restarted():
+    async def job():
+        asyncio.current_task().cancel()
+        await asyncio.sleep(60)
+
+    assert ended(job, restart=True)[0].restarts == ["CancelledError"] * 3
 
 
 def test_a_thread_that_is_no_daemon_keeps_a_crashed_process_alive():

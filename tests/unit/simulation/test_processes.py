@@ -114,6 +114,13 @@ def test_a_host_keeps_its_name_and_each_process_has_a_new_pid():
 class Shop:
     lock = threading.RLock()
 
+    def __init__(self):
+        self.till = threading.Lock()
+
+
+SHOP = Shop()
+SEATS = asyncio.Semaphore(2)
+
 
 def hold(lock):
     with lock:
@@ -130,6 +137,7 @@ async def hold_async_lock():
     [
         lambda: asyncio.to_thread(hold, LOCK),
         lambda: asyncio.to_thread(hold, Shop.lock),
+        lambda: asyncio.to_thread(hold, SHOP.till),
         hold_async_lock,
         lambda: asyncio.get_running_loop().run_in_executor(POOL, time.sleep, 10),
         lambda: asyncio.wrap_future(POOL.submit(time.sleep, 10)),
@@ -157,6 +165,24 @@ def test_a_condition_releases_every_level_of_a_lock_of_a_class():
             return condition.wait(5)
 
     assert results_of(job, job) == [True, True]
+
+
+def test_a_semaphore_and_what_a_lock_guards_are_reported_as_shared():
+    async def job():
+        async with SEATS, ASYNC_LOCK:
+            pass
+
+    run = simulate(lambda world: world.run(job, job), members=1, detect_real_clocks=True)
+    assert run.shared_state == [f"{__name__}.SEATS", f"what {__name__}.ASYNC_LOCK guards"]
+
+
+def test_a_coroutine_does_not_leave_a_busy_pool_without_waiting():
+    async def test(world):
+        with ThreadPoolExecutor() as pool:
+            await world.loop.run_in_executor(pool, bool)
+            pool.submit(time.sleep, 1)
+
+    assert "would block the event loop" in str(simulate(test, members=1).error)
 
 
 def test_a_default_executor_runs_calls_in_order_on_its_initialized_thread():

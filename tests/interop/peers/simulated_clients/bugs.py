@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from kvstore.simulation import Fault
 
-OLDER_PACKAGES = ("patroni==4.0.5", "etcd3==0.12.0", "tenacity==6.1.0")
+OLDER_PACKAGES = ("patroni==4.0.5", "etcd3==0.12.0", "tenacity==6.1.0", "six==1.17.0")
 """They are installed apart, and put in front of the current ones."""
 
 

@@ -56,7 +56,7 @@ def pinned_bugs():
 
 
 def search(name, replay):
-    [test] = (value for key, value in vars(imported(name)).items() if key.startswith("test_"))
+    [test] = (value for key, value in vars(imported(f"{name}:")).items() if key.startswith("test_"))
     settings.register_profile("from scratch", database=None)
     settings.load_profile("from scratch")
     plan, error, began = None, "", time.process_time()
