@@ -56,10 +56,11 @@ class Attachment:
     A forked process inherits the locks. It gets a thread of its own when it calls `follow`.
     """
 
-    def __init__(self, options: Options, node: object, *, defers_options: bool) -> None:
+    def __init__(self, options: Options, *, defers_options: bool) -> None:
         self._options = options
         self._defers_options = defers_options
-        self._node = weakref.ref(node)
+        self.client: weakref.ref[object] | None = None
+        """The node's client, once it has one. A program may keep that and drop the node."""
         self._directory = options.directory
         self._installation = Installation.current()
         identity = json.dumps([self._installation.identity, options.shared()])
@@ -82,8 +83,14 @@ class Attachment:
         return self in _open
 
     def is_dropped_in(self, directory: RuntimeDirectory) -> bool:
-        """Whether it is of this directory, and the application can no longer close its node."""
-        return self._node() is None and self._directory.data == directory.data
+        """Whether it is of this directory, and neither its node nor its client is left."""
+        is_dropped = self.client is not None and self.client() is None
+        return is_dropped and self._directory.data == directory.data
+
+    @property
+    def has_port(self) -> bool:
+        """Whether other machines may depend on the member."""
+        return bool(self._options.address or self._options.client_address)
 
     def open(self, timeout_s: float | None, *, needs_quorum: bool) -> None:
         """Start the member unless it runs, and wait until it is ready or `abort` is called.
@@ -343,12 +350,12 @@ class Attachment:
 
 
 def close_dropped(directory: RuntimeDirectory, *, keep_one_of: str = "") -> None:
-    """Close the directory's nodes that were dropped unclosed, but for one of the given release.
+    """Close the directory's dropped nodes, but for one that has a port or is of the given release.
 
-    The garbage collector cannot do that: a program may keep only a node's client, or its port.
+    No finalizer does that, because a program may open a node only to keep the member running.
     """
     dropped = [attachment for attachment in list(_open) if attachment.is_dropped_in(directory)]
-    kept = next((attachment for attachment in dropped if attachment.release == keep_one_of), None)
+    kept = next((each for each in dropped if each.has_port or each.release == keep_one_of), None)
     for attachment in dropped:
         if attachment is not kept:
             attachment.close()
@@ -376,7 +383,7 @@ def _check_threads() -> None:
     if uwsgi is None or getattr(uwsgi, "has_threads", True):
         return
     cause = "uWSGI runs without threads, which a node needs: start it with --enable-threads"
-    if uwsgi.worker_id() == 0:
+    if uwsgi.worker_id() == 0 and (uwsgi.masterpid() or uwsgi.numproc > 1):
         raise errors.StartFailed(cause)
     logger.warning("%s. Until then, leases and locks are renewed only during requests", cause)
 

@@ -1,6 +1,7 @@
 """`Node` and `AsyncNode`: a member that runs while the application does, and a client for it."""
 
 import threading
+import weakref
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Generic, Self, TypedDict, TypeVar
 
@@ -73,7 +74,7 @@ class _BaseNode(Generic[AnyClient]):
         """Finish the constructor, so that a subclass need not repeat its arguments."""
 
     def _new_attachment(self) -> Attachment:
-        return Attachment(self._options, self, defers_options=self._defers_options)
+        return Attachment(self._options, defers_options=self._defers_options)
 
     def _wait_ready(self, timeout_s: float | None, canceled: threading.Event | None = None) -> None:
         if self._client is None:
@@ -157,6 +158,7 @@ class Node(_BaseNode["Client"]):
 
             # grpcio is slow to import, and does not survive a fork.
             self._client = Client(self.endpoint, use_grpcio=False, **self._client_options)
+            self._attachment.client = weakref.ref(self._client)
         except BaseException:
             self._attachment.close()
             raise
@@ -223,6 +225,7 @@ class AsyncNode(_BaseNode["AsyncClient"]):
         try:
             kind = await asyncio.shield(opened)
             self._client = kind(self.endpoint, **self._client_options)
+            attachment.client = weakref.ref(self._client)
         except BaseException:
             attachment.abort()
             await asyncio.gather(opened, return_exceptions=True)

@@ -1,15 +1,16 @@
 """Automatic compaction by the leader: etcd's --auto-compaction-mode and -retention.
 
-In *periodic* mode, history that the stored revision times show to be older than the retention is
-compacted ten times per retention period (or per hour, if that is shorter). In *revision* mode all
-but the last `retention` revisions are compacted every five minutes.
+In *periodic* mode the revision is sampled ten times per retention period (or per hour, if that is
+shorter), and the newest sample older than the retention is compacted. In *revision* mode all but
+the last `retention` revisions are compacted every five minutes. Source: etcd's v3compactor.
 
-As in etcd, a process first runs for one retention period, or for those five minutes. An
-*unattended* one may never run that long, and begins at once.
+An *unattended* process may never run that long. It begins at once, and takes the age of the history
+from before its start from the stored revision times. Only there can a wrong wall clock do harm.
 """
 
 import logging
 import math
+from collections import deque
 from collections.abc import Callable
 
 from kvstore.apply import Outcome, Reply
@@ -38,38 +39,48 @@ class AutoCompaction:
         self._config = config
         if config.mode == "periodic":
             self._interval_s = min(config.retention, _PERIOD_MAX_S) / _CHECKS_PER_PERIOD
-            delay_s = config.retention
         else:
-            self._interval_s = delay_s = _REVISIONS_INTERVAL_S
-        now = member.clock.monotonic()
-        self._due = now if config.is_unattended else now + delay_s
-        self._offsets_s = [member.clock.unix() - now]
-        """How far the wall clock was ahead of the monotonic one, in the last two periods."""
-        self._offset_due = now + config.retention
+            self._interval_s = _REVISIONS_INTERVAL_S
+        self._started_at, self._started_unix = member.clock.monotonic(), member.clock.unix()
+        self._samples: deque[tuple[float, int]] = deque()
+        """Monotonic times with their revisions. At most the first is older than the retention."""
+        self._due = self._started_at + (0 if config.is_unattended else self._interval_s)
 
     def tick(self) -> None:
         """Propose a compaction if one is due."""
         member, config = self._member, self._config
-        now = member.clock.monotonic()
-        if config.retention <= 0 or now < self._due or not may_compact(member):
+        if config.retention <= 0:
+            return
+        now, is_periodic = member.clock.monotonic(), config.mode == "periodic"
+        if is_periodic:
+            self._sample(now)
+        if now < self._due or not may_compact(member):
             return
         self._due = now + self._interval_s
-        if config.mode == "revision":
-            target = member.keyspace.revision - int(config.retention)
+        if is_periodic:
+            target = self._revision_at(now - config.retention)
         else:
-            oldest_ms = math.floor(1000 * (self._wall_time(now) - config.retention))
-            (sample,) = self._timekeeper.at([oldest_ms])
-            target = 0 if sample is None else sample.revision
+            target = member.keyspace.revision - int(config.retention)
         if target > max(member.keyspace.compact_revision, 0):
             propose_compaction(member, target, lambda _: None)
 
-    def _wall_time(self, now: float) -> float:
-        """Return the Unix time, without a step forward that is younger than the retention."""
-        offset_s = self._member.clock.unix() - now
-        if now >= self._offset_due:
-            self._offset_due = now + self._config.retention
-            self._offsets_s = [self._offsets_s[-1], offset_s]
-        return now + min(offset_s, *self._offsets_s)
+    def _sample(self, now: float) -> None:
+        samples = self._samples
+        if not samples or now >= samples[-1][0] + self._interval_s:
+            samples.append((now, self._member.keyspace.revision))
+        while len(samples) > 1 and samples[1][0] <= now - self._config.retention:
+            samples.popleft()
+
+    def _revision_at(self, instant: float) -> int:
+        """Return a revision that existed at a monotonic time; 0 if none is known."""
+        sampled_at, revision = self._samples[0]
+        if sampled_at <= instant:
+            return revision
+        if not self._config.is_unattended:
+            return 0
+        unix_ms = math.floor(1000 * (self._started_unix + instant - self._started_at))
+        (stored,) = self._timekeeper.at([unix_ms])
+        return 0 if stored is None else min(stored.revision, revision)
 
 
 def may_compact(member: Member) -> bool:

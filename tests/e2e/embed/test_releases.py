@@ -84,7 +84,8 @@ def test_dropped_nodes_neither_pile_up_nor_conflict_and_a_daemon_gets_its_member
         app.run("import os, threading")
         assert app.run(opening(data) * 10 + "result = threading.active_count()") <= 4
         assert app.run("client = node.client; del node; client.put('k', 'v')") is None
-        assert app.run(opening(data, name="other")) is None
+        assert app.run(opening(data, name="other")).startswith("OptionsConflict")
+        assert app.run("client.get('k'); del client\n" + opening(data, name="other")) is None
 
         assert app.run("os.closerange(3, 256); own = [os.dup(2) for _ in range(9)]") is None
         os.kill(members_of(data)[0], signal.SIGKILL)
@@ -99,6 +100,7 @@ def test_a_frozen_program_is_told_what_to_ship(data, monkeypatch):
 
 
 def test_a_master_of_uwsgi_without_threads_is_told_the_option(data, monkeypatch):
-    monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(has_threads=0, worker_id=lambda: 0))
+    uwsgi = SimpleNamespace(has_threads=0, worker_id=lambda: 0, masterpid=os.getpid)
+    monkeypatch.setitem(sys.modules, "uwsgi", uwsgi)
     with pytest.raises(StartFailed, match="--enable-threads"):
         Node(data)

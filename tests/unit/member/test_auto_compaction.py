@@ -36,16 +36,20 @@ def test_only_an_unattended_member_compacts_in_runs_that_are_short(mode, is_unat
     assert store.compact_revision <= store.revision - 2
 
 
-def test_a_step_of_the_wall_clock_neither_shortens_the_retention_nor_ends_compaction() -> None:
+@pytest.mark.parametrize("step_s", [86_400, -86_400])
+def test_a_wrong_wall_clock_neither_shortens_the_retention_nor_ends_compaction(step_s) -> None:
     lab, machine = lab_with(AutoCompactionConfig(retention=10.0, is_unattended=True))
     clock, store = machine.node.member.clock, machine.node.member.machine.store
+    lab.elapse(0.1)
     lab.put(machine, b"k", b"before")
     lab.elapse(2.0)
     unix = clock.unix
-    clock.unix = lambda: unix() + 86_400
+    clock.unix = lambda: unix() + step_s
     lab.put(machine, b"k", b"after")
-    lab.elapse(7.0)
-    assert store.compact_revision == -1
+    lab.elapse(2.0)
+    clock.unix = unix
+    lab.elapse(5.0)
+    assert store.compact_revision <= 1
     lab.elapse(15.0)
     assert store.compact_revision == store.revision
 
