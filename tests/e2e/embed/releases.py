@@ -16,6 +16,8 @@ class Release:
         self.directory, self.python = directory, directory / "bin" / "python"
         self.packages = next(directory.glob("lib/*/site-packages"))
         shutil.copytree(_PACKAGE, self.packages / "kvstore")
+        for compiled in _PACKAGE.parent.glob("kvstore__mypyc.*"):
+            shutil.copy(compiled, self.packages)
         libraries = [entry for entry in sys.path if not Path(entry, "kvstore").exists()]
         (self.packages / "libraries.pth").write_text("\n".join(libraries))
 
