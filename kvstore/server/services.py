@@ -88,7 +88,7 @@ class Services:
         self._gate = Gate(
             member, access, self.readiness, self._throttle, traced or (lambda _, method: method)
         )
-        self._recipes = Recipes(LocalCalls(self._gate.local_methods, member.scheduler))
+        self._recipes = Recipes(LocalCalls(self._gate.local_methods, member.scheduler), member)
         context = Context(node, headers, access, StepQueue(member), Quota(member))
         users = AuthService(context, self._tokens, self._throttle, auth_worker, auth.bcrypt_cost)
         services = self._services(context, entropy, users)

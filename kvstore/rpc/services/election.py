@@ -182,7 +182,8 @@ class _Campaign:
         self._call.reply(response.SerializeToString())
 
     def _give_up(self, error: RpcError) -> None:
-        self._if_mine(delete_op(self._key), lambda _: fail(self._call, error))
+        done = partial(self._recipes.withdrawn, self._call, self._key, self._revision, error)
+        self._if_mine(delete_op(self._key), done)
 
     def _if_mine(self, operation: rpc_pb2.RequestOp, then: TxnCallback) -> None:
         _if_leader(self._recipes, self._call, self._key, self._revision, operation, then)

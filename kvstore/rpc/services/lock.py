@@ -1,5 +1,7 @@
 """The Lock service (v3lock.proto): etcd's mutex recipe, run on the server."""
 
+from functools import partial
+
 from kvstore.base.errors import KeyNotProvided, RpcError
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.pipeline import decoded
@@ -58,6 +60,7 @@ class _LockWaiter:
         self._prefix = prefix
         self._key = key_of(prefix, lease)
         self._lease = lease
+        self._revision = 0
 
     def begin(self) -> None:
         """Create the waiter's key, or read it if this lease already has one."""
@@ -75,6 +78,7 @@ class _LockWaiter:
         revision = reply.header.revision
         if not reply.succeeded:
             revision = reply.responses[0].response_range.kvs[0].create_revision
+        self._revision = revision
         owners = reply.responses[1].response_range.kvs
         if not owners or owners[0].create_revision == revision:
             self._hold(reply.header)
@@ -105,4 +109,5 @@ class _LockWaiter:
 
     def _give_up(self, error: RpcError) -> None:
         """Delete the waiter's key, which would otherwise block all later waiters."""
-        self._recipes.delete(self._call, self._key, lambda _: fail(self._call, error))
+        done = partial(self._recipes.withdrawn, self._call, self._key, self._revision, error)
+        self._recipes.delete(self._call, self._key, done)

@@ -6,10 +6,15 @@ prefix is older than its own. (Source: the recipe that etcd's client library doc
 
 from collections.abc import Callable
 
-from kvstore.base.errors import Code, RequestRefused, RpcError
+from kvstore.apply import Outcome
+from kvstore.apply.command import OperationKind, as_user
+from kvstore.auth.identity import ROOT_USER, Identity
+from kvstore.base.errors import AuthRevisionOld, Code, RequestRefused, RpcError
 from kvstore.base.key_range import prefix_end
+from kvstore.member import Member
 from kvstore.member.failures import deliver_result
 from kvstore.rpc.call import Call, UnaryCall
+from kvstore.rpc.grants import CredentialsChanged
 from kvstore.rpc.local_calls import LocalCalls
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
@@ -17,6 +22,8 @@ SESSION_TTL_S = 60
 """The TTL of the lease granted to a client that supplies none; it is never renewed."""
 
 _CREATE = rpc_pb2.RangeRequest.CREATE
+_AUTH_CODES = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
+"""The last is for a missing user name, and an old auth revision."""
 
 RangeCallback = Callable[[rpc_pb2.RangeResponse | RpcError], None]
 TxnCallback = Callable[[rpc_pb2.TxnResponse | RpcError], None]
@@ -36,7 +43,8 @@ class RecipeFailed(RequestRefused):
 def fail(call: UnaryCall, error: RpcError) -> None:
     """Fail a call with the error's message and, as in etcd, the code Unknown."""
     is_fault = error.code is Code.INTERNAL  # a bug in this server: keep the code
-    call.fail(error.code if is_fault else Code.UNKNOWN, error.message)
+    may_retry = error.message == CredentialsChanged.message
+    call.fail(error.code if is_fault or may_retry else Code.UNKNOWN, error.message)
 
 
 def key_of(prefix: bytes, lease: int) -> bytes:
@@ -77,7 +85,8 @@ def delete_op(key: bytes) -> rpc_pb2.RequestOp:
 class Recipes:
     """The asynchronous steps that locks and elections share; each takes a callback last."""
 
-    def __init__(self, calls: LocalCalls) -> None:
+    def __init__(self, calls: LocalCalls, member: Member) -> None:
+        self._member = member
         self._calls = calls
         self._waits: list[_Wait] = []
 
@@ -124,6 +133,26 @@ class Recipes:
         self._calls.unary(
             "/etcdserverpb.KV/DeleteRange", request, rpc_pb2.DeleteRangeResponse, client, then
         )
+
+    def withdrawn(
+        self, call: UnaryCall, key: bytes, revision: int, error: RpcError, deletion: object
+    ) -> None:
+        """Fail a waiter with `error`, given the result of deleting its key, created at `revision`.
+
+        If its client has lost the right to, root deletes the key: it would block all later waiters.
+        """
+        if not isinstance(deletion, RpcError) or deletion.code not in _AUTH_CODES:
+            fail(call, error)
+            return
+
+        def done(outcome: Outcome) -> None:
+            is_stale = isinstance(outcome, AuthRevisionOld)  # another change came first
+            self.withdrawn(call, key, revision, error, outcome if is_stale else None)
+
+        root = Identity(ROOT_USER, self._member.keyspace.applied_auth.revision)
+        txn = rpc_pb2.TxnRequest(compare=[is_unchanged(key, revision)], success=[delete_op(key)])
+        payload = as_user(root, OperationKind.TXN, txn.SerializeToString())
+        self._member.propose(OperationKind.AS_USER, payload, done)
 
     def wait_for_predecessors(
         self, client: Call, prefix: bytes, revision: int, then: WaitCallback

@@ -6,8 +6,8 @@ from google.protobuf.empty_pb2 import Empty
 from kvstore.auth import Identity
 from kvstore.base.errors import Code, PermissionDenied
 from kvstore.base.limits import MIB, Limits
-from kvstore.wire.pb import rpc_pb2, v3election_pb2
-from tests.support.rpc.fake_calls import FakeStreamCall
+from kvstore.wire.pb import rpc_pb2, v3election_pb2, v3lock_pb2
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
 from tests.support.simulated.member_lab import MemberLab
 
 pytestmark = pytest.mark.slow
@@ -147,3 +147,27 @@ def test_the_other_kinds_of_stream_end_too():
     assert [call.status for call in calls] == [(Code.OK, ""), DENIED, DENIED, DENIED]
     assert not any(call.messages for call in calls)
     assert cluster.machine.node.member.keyspace.readers == 0
+
+
+@pytest.mark.parametrize("path", ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"])
+@pytest.mark.parametrize(
+    ("rpc", "fields", "code"),
+    [
+        ("UserChangePassword", {"password": "new"}, Code.UNAVAILABLE),
+        ("UserRevokeRole", {"role": "a"}, Code.UNKNOWN),
+        ("UserDelete", {}, Code.UNKNOWN),
+    ],
+)
+def test_a_waiter_that_loses_its_right_leaves_the_queue(path, rpc, fields, code):
+    cluster = Cluster()
+    cluster.put(b"a/holder")
+    call, request = FakeUnaryCall(cluster.metadata), v3lock_pb2.LockRequest(name=b"a")
+    queue = ("KV/Range", rpc_pb2.RangeRequest(key=b"a/", range_end=b"a0"), rpc_pb2.RangeResponse)
+    cluster.machine.methods[path].handle(call, request.SerializeToString())
+    cluster.lab.elapse(0.2)
+    assert cluster.call(*queue).count == 2
+
+    cluster.change(rpc, name="app", **fields)
+    cluster.lab.elapse(0.2)
+
+    assert ([kv.key for kv in cluster.call(*queue).kvs], call.status[0]) == ([b"a/holder"], code)
