@@ -1,7 +1,7 @@
 """Recognizes short entries: those that apply in one step and write little more than their size.
 
 Short entries share an LMDB transaction. Entries that may take long (range deletes, puts with
-`ignore_value`, revocations of leases with many keys) are applied in slices, in a transaction of
+`ignore_value`, compares and revocations of many keys) are applied in slices, in a transaction of
 their own, and readers see the previous state in the meantime.
 """
 
@@ -12,13 +12,18 @@ from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.runs import Run, split_runs
 from kvstore.apply.receipts import RECORDS_PER_RECEIPT
 from kvstore.backend.backend import SLICE, Backend
+from kvstore.backend.schema import KEYS
 from kvstore.base.ids import LeaseId
+from kvstore.base.key_range import KeyRange
 from kvstore.lease.checkpoints import records_written
 from kvstore.lease.lease_keys import few_keys
+from kvstore.mvcc.layout import CHUNK_BYTES
 from kvstore.wire.pb import rpc_pb2
 
 _TXN_STEPS_MAX: Final = 16
 """The limit for a transaction without a plan, in which each step may read a long value."""
+_RANGES_MAX: Final = 16
+"""The most ranges that are compared in one step."""
 _REVOCATIONS: Final = frozenset({int(OperationKind.LEASE_REVOKE), int(OperationKind.LEASE_EXPIRE)})
 
 _SHORT_KINDS: Final = _REVOCATIONS | {
@@ -36,6 +41,8 @@ class ShortEntry(NamedTuple):
     """An upper bound on the number of keys that it changes, apart from those of `revoked`."""
     revoked: list[LeaseId]
     """The leases that it ends. It is short only if they have few keys: see `short_demand`."""
+    compared: list[KeyRange]
+    """The ranges that it compares, as a lock does. They too must have few keys."""
 
 
 def read_short(entry: bytes) -> ShortEntry | None:
@@ -43,6 +50,7 @@ def read_short(entry: bytes) -> ShortEntry | None:
     batches = []
     changes = 0
     revoked: list[LeaseId] = []
+    compared: list[KeyRange] = []
     for batch in decode_entry(entry):
         runs = list(split_runs(batch))
         batches.append((batch, runs))
@@ -56,19 +64,24 @@ def read_short(entry: bytes) -> ShortEntry | None:
                 parse = rpc_pb2.LeaseRevokeRequest.FromString
                 revoked += [LeaseId(parse(request).ID) for request in run.requests]
             for index, plan in enumerate(run.plans):
-                most = _changes_max(run.kind, run.requests[index]) if plan is None else plan.longest
+                request = run.requests[index]
+                most = _changes_max(run.kind, request, compared) if plan is None else plan.longest
                 if most is None:
                     return None
                 changes += most
-    return ShortEntry(batches, changes, revoked)
+    return ShortEntry(batches, changes, revoked, compared)
 
 
 def short_demand(backend: Backend, entries: list[ShortEntry], size: int) -> tuple[int, int] | None:
     """Bound the bytes and the number of keys that entries of `size` bytes write, if applied next.
 
-    Return None if they revoke leases that have more than a slice of keys.
+    Return None if they revoke leases, or compare ranges, that have more than a slice of keys.
     """
     changes = sum([entry.changes for entry in entries])
+    compared = [keys for entry in entries for keys in entry.compared]
+    # The entries may first add their keys to each of the ranges.
+    if compared and not _have_few_keys(backend, compared, SLICE - changes):
+        return None
     revoked = [lease for entry in entries for lease in entry.revoked]
     if not revoked:
         return size, changes
@@ -83,8 +96,27 @@ def short_demand(backend: Backend, entries: list[ShortEntry], size: int) -> tupl
     return 3 * size + sum([len(key) for key in keys]), 2 * changes + len(keys)
 
 
-def _changes_max(kind: int, request: bytes) -> int | None:
-    """Return the most keys that a request without a plan changes; None if it is not short."""
+def _have_few_keys(backend: Backend, ranges: list[KeyRange], count_max: int) -> bool:
+    """Whether few ranges have few keys, deleted ones included. A long key may stand for many."""
+    if len(ranges) > _RANGES_MAX or any(len(keys.start) >= CHUNK_BYTES for keys in ranges):
+        return False
+    txn = backend.peek()
+    try:
+        for keys in ranges:
+            for found, _ in txn.scan_slices(KEYS, keys.start, keys.end, value_bytes_max=1):
+                count_max -= len(found)
+                if count_max < 0 or any(len(key) >= CHUNK_BYTES for key in found):
+                    return False
+    finally:
+        txn.close()
+    return count_max >= 0
+
+
+def _changes_max(kind: int, request: bytes, compared: list[KeyRange]) -> int | None:
+    """Return the most keys that a request without a plan changes; None if it is not short.
+
+    The ranges that it compares are added to `compared`.
+    """
     if kind == OperationKind.DELETE_RANGE:
         return None if rpc_pb2.DeleteRangeRequest.FromString(request).range_end else 1
     if kind == OperationKind.PUT:
@@ -92,18 +124,23 @@ def _changes_max(kind: int, request: bytes) -> int | None:
     if kind == OperationKind.TXN:
         txn = decode_txn(request)
         steps = max(len(txn.compare), len(txn.success), len(txn.failure))
-        return steps if steps <= _TXN_STEPS_MAX and _is_short_txn(txn) else None
+        if steps > _TXN_STEPS_MAX or not _is_short_txn(txn):
+            return None
+        compared += [
+            KeyRange.of(test.key, test.range_end) for test in txn.compare if test.range_end
+        ]
+        return steps
     if kind == OperationKind.LEASE_CHECKPOINT:
         return records_written(request)
     return 1 if kind in _SHORT_KINDS else None
 
 
 def _is_short_txn(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether it has no range compare, range delete, `ignore_value` or nested transaction.
+    """Whether it has no range compare of values, range delete, `ignore_value` or nesting.
 
     Range reads do not matter, because they are deferred until after the commit.
     """
-    if any(compare.range_end for compare in request.compare):
+    if any(test.range_end and test.target == rpc_pb2.Compare.VALUE for test in request.compare):
         return False
     return not any(
         operation.request_delete_range.range_end

@@ -9,6 +9,7 @@ from kvstore.auth import Identity
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.base.ids import MemberId
 from kvstore.lease.lease_keys import attach
+from kvstore.mvcc.layout import HEAD_BYTES, put_head
 from kvstore.wire.pb import rpc_pb2
 from tests.support.storage.entries import batch_of
 
@@ -45,6 +46,12 @@ SHORT = {
     "the end of a lease's time": (OperationKind.LEASE_EXPIRE, b""),
 }
 LONG = {
+    "a compare of a range's values": (
+        OperationKind.TXN,
+        rpc_pb2.TxnRequest(
+            compare=[{"key": b"a", "range_end": b"b", "target": "VALUE"}]
+        ).SerializeToString(),
+    ),
     "a put that keeps its value": (
         OperationKind.PUT,
         rpc_pb2.PutRequest(key=b"k", ignore_value=True).SerializeToString(),
@@ -94,3 +101,30 @@ def test_revocations_are_short_if_together_they_delete_few_keys(kind, leases, is
         sizes = held.get(leases[0], [])
         assert demand[0] > sum(sizes)
         assert demand[1] > len(sizes)
+
+
+@pytest.mark.parametrize(
+    ("starts", "puts", "is_short"),
+    [
+        ([b"empty"], 0, True),
+        ([b"few"], 0, True),
+        ([b"few"] * 2, 0, False),
+        ([b"empty"] * 17, 0, False),
+        ([b"empty"], 300, False),
+        ([b"l"], 0, False),
+        ([b"l" * 500], 0, False),
+    ],
+)
+def test_compares_of_ranges_are_short_if_together_they_visit_few_keys(starts, puts, is_short):
+    backend = MemoryBackend()
+    txn = backend.begin_write()
+    for key in (b"l" * 600, *(b"few%d" % number for number in range(200))):
+        put_head(txn, key, bytes(HEAD_BYTES))
+    txn.commit()
+    requests = [SHORT["a put"]] * puts
+    for start in starts:
+        request = rpc_pb2.TxnRequest(compare=[{"key": start, "range_end": start + b"~"}])
+        requests.append((OperationKind.TXN, request.SerializeToString()))
+    entry = encode_entry([batch_of(BatchId(MemberId(1), 1, 1), requests)])
+
+    assert (short_demand(backend, [read_short(entry)], len(entry)) is not None) == is_short
