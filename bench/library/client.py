@@ -29,7 +29,7 @@ from kvstore_bench.usage import exact_cpu_time_s
 
 KEYS, VALUE = 100, bytes(256)
 TTL_S = 10
-GOALS = {"put": 2, "get": 2, "lock and release": 3}
+GOALS = {"put": 2, "get": 2, "lock with `reusing_leases()`": 3, "lock": 3}
 
 
 class Side(NamedTuple):
@@ -68,7 +68,7 @@ def redis_side(directory: Path) -> Iterator[Side]:
             client.get,
             lambda key: hold(client.lock(f"locks/{key}", timeout=TTL_S)),
         )
-        yield Side(server.pid, calls)
+        yield Side(server.pid, (*calls, calls[-1]))
 
 
 @contextlib.contextmanager
@@ -78,10 +78,12 @@ def our_side(directory: Path, *, use_grpcio: bool, has_watch: bool) -> Iterator[
         client = stack.enter_context(Client(node.endpoint)) if use_grpcio else node.client
         if has_watch:
             stack.enter_context(client.watch("quiet"))
+        reusing = client.reusing_leases()
         print("kvstore,", "uncompiled" if member.__file__.endswith(".py") else "compiled")
         calls = (
             lambda key: client.put(key, VALUE),
             client.get,
+            lambda key: hold(reusing.lock(f"locks/{key}", ttl=TTL_S)),
             lambda key: hold(client.lock(f"locks/{key}", ttl=TTL_S)),
         )
         yield Side(node.pid, calls)

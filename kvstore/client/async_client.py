@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Self, TypeVar
 from weakref import WeakKeyDictionary
 
-from kvstore.client import compatibility
 from kvstore.client.async_admin import AsyncAdmin
 from kvstore.client.async_recipe_client import for_recipes
 from kvstore.client.endpoints import Timing
@@ -16,7 +15,6 @@ from kvstore.client.recipes.async_cache import AsyncCache
 from kvstore.client.recipes.async_commit import AsyncCommitter, AsyncMarkerLeases
 from kvstore.client.recipes.async_counter import AsyncCounter
 from kvstore.client.recipes.async_election import AsyncElection
-from kvstore.client.recipes.async_lease_pool import pool_of
 from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
 from kvstore.client.recipes.async_retries import TIMEOUT_S, AsyncRetries
 from kvstore.client.recipes.async_transaction import AsyncTransaction
@@ -102,13 +100,6 @@ class AsyncClient(AsyncAdmin):
                 await leases.get().revoke(for_recipes(self))
         finally:
             await super().close()
-
-    async def leases(self) -> tuple[int, ...]:
-        """Return the IDs of all leases, after revoking those kept for this client's next locks."""
-        core = self.__kvstore__
-        if not compatibility.is_simulated():
-            await pool_of(core.connection).revoke_spares(core.connection, core.timeout_s)
-        return await super().leases()
 
     # --- locks, elections and barriers ---
 

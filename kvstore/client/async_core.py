@@ -32,6 +32,7 @@ class AsyncCore:
         self.key_prefix = b""
         self.reconnects = True
         """Whether a call after `close` connects again."""
+        self.reuses_leases = False
         self.owner = weakref.ref(owner)
         """The client that `within` and `namespace` derived this one from, or this one."""
         self.cleanups: dict[Cleanup, None] = {}

@@ -29,14 +29,6 @@ def for_recipes(client: AsyncKeyspace) -> AsyncKeyspace:
     return plain
 
 
-def has_ordinary_leases(view: AsyncKeyspace) -> bool:
-    """Whether a recipe may bypass `lease`, because the program has not overridden it."""
-    return (
-        isinstance(view, _RecipeClient)
-        and getattr(view.client.lease, "__func__", None) is AsyncKeyspace.lease
-    )
-
-
 def _forwarded_request(method: Method) -> Method:
     async def call(self: "_RecipeClient", /, *arguments: Any, **options: Any) -> Any:
         before = RECIPE_CONNECTION.get()

@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Self, TypeVar
 from weakref import WeakKeyDictionary
 
-from kvstore.client import compatibility
 from kvstore.client.endpoints import Timing
 from kvstore.client.keys import Text
 from kvstore.client.operations import Comparison, listed
@@ -19,7 +18,6 @@ from kvstore.client.recipes.sync_cache import Cache
 from kvstore.client.recipes.sync_commit import Committer, MarkerLeases
 from kvstore.client.recipes.sync_counter import Counter
 from kvstore.client.recipes.sync_election import Election
-from kvstore.client.recipes.sync_lease_pool import pool_of
 from kvstore.client.recipes.sync_lock import Lock, ReadWriteLock
 from kvstore.client.recipes.sync_retries import TIMEOUT_S, Retries
 from kvstore.client.recipes.sync_transaction import Transaction
@@ -103,13 +101,6 @@ class Client(Admin):
                 leases.get().revoke(for_recipes(self))
         finally:
             super().close()
-
-    def leases(self) -> tuple[int, ...]:
-        """Return the IDs of all leases, after revoking those kept for this client's next locks."""
-        core = self.__kvstore__
-        if not compatibility.is_simulated():
-            pool_of(core.connection).revoke_spares(core.connection, core.timeout_s)
-        return super().leases()
 
     # --- locks, elections and barriers ---
 

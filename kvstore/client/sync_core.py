@@ -33,6 +33,7 @@ class Core:
         self.key_prefix = b""
         self.reconnects = True
         """Whether a call after `close` connects again."""
+        self.reuses_leases = False
         self.owner = weakref.ref(owner)
         """The client that `within` and `namespace` derived this one from, or this one."""
         self.cleanups: dict[Cleanup, None] = {}

@@ -160,6 +160,16 @@ class Keyspace:
         other.__kvstore__.reconnects = False
         return other
 
+    def reusing_leases(self) -> Self:
+        """Return a client that shares these connections, and whose short locks share leases.
+
+        An uncontended lock then takes two requests instead of four, and no thread. In return, a
+        lock's key or lease ID that was read from the store may later belong to another hold.
+        """
+        other = _derived(self)
+        other.__kvstore__.reuses_leases = True
+        return other
+
     def sync_endpoints(self) -> tuple[str, ...]:
         """Add the voting members' client URLs to the given endpoints, and return `endpoints`.
 

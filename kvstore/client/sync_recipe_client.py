@@ -30,14 +30,6 @@ def for_recipes(client: Keyspace) -> Keyspace:
     return plain
 
 
-def has_ordinary_leases(view: Keyspace) -> bool:
-    """Whether a recipe may bypass `lease`, because the program has not overridden it."""
-    return (
-        isinstance(view, _RecipeClient)
-        and getattr(view.client.lease, "__func__", None) is Keyspace.lease
-    )
-
-
 def _forwarded_request(method: Method) -> Method:
     def call(self: "_RecipeClient", /, *arguments: Any, **options: Any) -> Any:
         before = RECIPE_CONNECTION.get()

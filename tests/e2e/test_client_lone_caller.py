@@ -56,7 +56,7 @@ def connection_of(client: Client):
 
 def hold(client: Client, times: int) -> None:
     for _ in range(times):
-        with client.lock("lock", ttl=NEVER_S):
+        with client.reusing_leases().lock("lock", ttl=NEVER_S):
             pass
 
 
@@ -132,7 +132,7 @@ def test_short_locks_take_two_requests_and_no_thread(client, monkeypatch) -> Non
 
 def test_a_lock_with_a_spare_lease_is_told_of_its_loss(client) -> None:
     hold(client, 2)
-    lock = client.lock("lock", ttl=NEVER_S)
+    lock = client.reusing_leases().lock("lock", ttl=NEVER_S)
     lock.acquire()
     client.delete(prefix("lock/"))
     assert lock.wait_lost(30)
@@ -146,7 +146,7 @@ import os, sys
 from kvstore.client import Client, prefix
 
 def lease_of_a_lock():
-    with client.lock("forked"):
+    with client.reusing_leases().lock("forked"):
         return client.range(prefix("forked/")).kvs[0].lease
 
 with Client(sys.argv[1], use_grpcio=False) as client:

@@ -132,7 +132,7 @@ class AsyncLeasePool:
         """Undo `postpone`, unless the call has begun."""
         self._postponed.pop(function, None)
 
-    async def revoke_spares(self, connection: AsyncConnection, timeout_s: float) -> None:
+    async def _revoke_spares(self, connection: AsyncConnection, timeout_s: float) -> None:
         """Revoke the spares. Those that take longer than the timeout are left to expire."""
         with self._lock:
             spares, self._spares = self._spares, []
@@ -148,7 +148,7 @@ class AsyncLeasePool:
                 await signal.wait(wait_s)
                 self._call_postponed(monotonic())
             if timer is not None and not timer.stopping.is_set():
-                await self.revoke_spares(core.connection, core.connection.timing.timeout_s)
+                await self._revoke_spares(core.connection, core.connection.timing.timeout_s)
         finally:
             core.cleanups.pop(close, None)
 
@@ -186,7 +186,7 @@ class AsyncLeasePool:
                 timer.cancel()
             self._wake()
         self._call_postponed(math.inf)
-        await self.revoke_spares(connection, timeout_s / 2)  # waiters need time to leave, too
+        await self._revoke_spares(connection, timeout_s / 2)  # waiters need time to leave, too
         if timer is not None:
             await timer.stop()
 

@@ -10,7 +10,6 @@ from typing import Literal, Self
 
 from kvstore.client import compatibility
 from kvstore.client.async_keyspace import AsyncKeyspace
-from kvstore.client.async_recipe_client import has_ordinary_leases
 from kvstore.client.async_runtime import finish
 from kvstore.client.keys import Text
 from kvstore.client.operations import Comparison
@@ -59,12 +58,14 @@ class AsyncHolder:
     @property
     def key(self) -> bytes:
         """The key of the latest acquisition, `name/<lease ID in hex>`."""
-        return self._exposed().own.key
+        return self._role.key_of(self.lease_id)
 
     @property
     def lease_id(self) -> int:
         """The lease of the latest acquisition. Keys attached to it go when it is released."""
-        return self._exposed().lease.lease_id
+        entry = self._latest()
+        entry.is_exposed = True
+        return entry.lease.lease_id
 
     @property
     def is_held(self) -> bool:
@@ -98,11 +99,6 @@ class AsyncHolder:
         if self._acquired is None:
             raise RuntimeError(f"{self._role} has not been acquired yet")
         return self._acquired
-
-    def _exposed(self) -> AsyncQueueEntry:
-        entry = self._latest()
-        entry.is_exposed = True
-        return entry
 
     def _new_entry(self, role: Role, deadline: Deadline) -> AsyncQueueEntry:
         return AsyncQueueEntry(self._client, role, self._client.lease(self._ttl), deadline)
@@ -180,7 +176,7 @@ class AsyncLock(AsyncHolder):
         self._timeout = checked_timeout(timeout)
 
     def _new_entry(self, role: Role, deadline: Deadline) -> AsyncQueueEntry:
-        if compatibility.is_simulated() or not has_ordinary_leases(self._client):
+        if compatibility.is_simulated() or not self._client.__kvstore__.reuses_leases:
             return super()._new_entry(role, deadline)
         return AsyncQuickEntry(self._client, role, self._ttl, deadline)
 

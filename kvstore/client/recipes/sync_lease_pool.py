@@ -133,7 +133,7 @@ class LeasePool:
         """Undo `postpone`, unless the call has begun."""
         self._postponed.pop(function, None)
 
-    def revoke_spares(self, connection: Connection, timeout_s: float) -> None:
+    def _revoke_spares(self, connection: Connection, timeout_s: float) -> None:
         """Revoke the spares. Those that take longer than the timeout are left to expire."""
         with self._lock:
             spares, self._spares = self._spares, []
@@ -149,7 +149,7 @@ class LeasePool:
                 signal.wait(wait_s)
                 self._call_postponed(monotonic())
             if timer is not None and not timer.stopping.is_set():
-                self.revoke_spares(core.connection, core.connection.timing.timeout_s)
+                self._revoke_spares(core.connection, core.connection.timing.timeout_s)
         finally:
             core.cleanups.pop(close, None)
 
@@ -187,7 +187,7 @@ class LeasePool:
                 timer.cancel()
             self._wake()
         self._call_postponed(math.inf)
-        self.revoke_spares(connection, timeout_s / 2)  # waiters need time to leave, too
+        self._revoke_spares(connection, timeout_s / 2)  # waiters need time to leave, too
         if timer is not None:
             timer.stop()
 

@@ -25,7 +25,6 @@ from kvstore.client.recipes.queueing import (
 from kvstore.client.recipes.sync_quick_entry import QuickEntry
 from kvstore.client.recipes.sync_wait_queue import QueueEntry
 from kvstore.client.sync_keyspace import Keyspace
-from kvstore.client.sync_recipe_client import has_ordinary_leases
 from kvstore.client.sync_runtime import finish
 
 
@@ -60,12 +59,14 @@ class Holder:
     @property
     def key(self) -> bytes:
         """The key of the latest acquisition, `name/<lease ID in hex>`."""
-        return self._exposed().own.key
+        return self._role.key_of(self.lease_id)
 
     @property
     def lease_id(self) -> int:
         """The lease of the latest acquisition. Keys attached to it go when it is released."""
-        return self._exposed().lease.lease_id
+        entry = self._latest()
+        entry.is_exposed = True
+        return entry.lease.lease_id
 
     @property
     def is_held(self) -> bool:
@@ -99,11 +100,6 @@ class Holder:
         if self._acquired is None:
             raise RuntimeError(f"{self._role} has not been acquired yet")
         return self._acquired
-
-    def _exposed(self) -> QueueEntry:
-        entry = self._latest()
-        entry.is_exposed = True
-        return entry
 
     def _new_entry(self, role: Role, deadline: Deadline) -> QueueEntry:
         return QueueEntry(self._client, role, self._client.lease(self._ttl), deadline)
@@ -181,7 +177,7 @@ class Lock(Holder):
         self._timeout = checked_timeout(timeout)
 
     def _new_entry(self, role: Role, deadline: Deadline) -> QueueEntry:
-        if compatibility.is_simulated() or not has_ordinary_leases(self._client):
+        if compatibility.is_simulated() or not self._client.__kvstore__.reuses_leases:
             return super()._new_entry(role, deadline)
         return QuickEntry(self._client, role, self._ttl, deadline)
 

@@ -30,12 +30,17 @@ async def hold(client: AsyncClient, name: str = "q") -> None:
         pass
 
 
+async def close(client: AsyncClient) -> None:
+    """Close the original, which a derived client's `close` leaves open."""
+    await client.__kvstore__.owner().close()
+
+
 def with_spare(scenario: Scenario) -> Scenario:
     """Give a scenario a client that has a spare lease, which the simulation turns off."""
 
     async def run(store: VirtualStore, *arguments: object) -> object:
         with patch.object(compatibility, "is_simulated", lambda: False):
-            client = store.client()
+            client = store.client().reusing_leases()
             for leases in (0, 1):
                 await hold(client)
                 assert len(await store.leases()) == leases
@@ -66,9 +71,7 @@ async def test_a_spare_is_renewed_while_locks_follow_each_other(store, client) -
     assert (store.counts["LeaseGrant"], store.counts["LeaseKeepAlive"]) == (0, 3)
 
 
-@pytest.mark.parametrize(
-    "end", [AsyncClient.close, AsyncClient.leases, lambda _: asyncio.sleep(IDLE_S + 1)]
-)
+@pytest.mark.parametrize("end", [close, lambda _: asyncio.sleep(IDLE_S + 1)])
 def test_a_spare_is_revoked(end) -> None:
     async def scenario(store, client) -> None:
         await end(client)
@@ -85,6 +88,15 @@ async def test_the_fence_and_the_lease_of_a_released_lock_stay_void(store, clien
         assert [bool(await client.txn([lock.held])) for lock in (first, second)] == [False, True]
         with pytest.raises(LeaseNotFound):
             await client.revoke(first.lease_id)
+        assert not (await client.delete(first.key)).deleted
+
+
+@simulated
+async def test_by_default_each_lock_has_a_lease_of_its_own(store, client) -> None:
+    client = client.__kvstore__.owner()
+    for _ in range(4):
+        await hold(client)
+    assert store.counts["LeaseGrant"] == store.counts["LeaseRevoke"] == 4
 
 
 @simulated
@@ -115,7 +127,7 @@ async def test_a_revoked_spare_is_replaced(store, client) -> None:
 
 @simulated
 async def test_an_outage_is_no_lost_lock(store, client) -> None:
-    store.cut_off(client)
+    store.cut_off(client.__kvstore__.owner())
     store.reset_connections()
     await asyncio.sleep(SOON_S)
     with pytest.raises(Unavailable):
@@ -127,7 +139,7 @@ def test_a_loss_is_reported(how: str) -> None:
     async def scenario(store, client) -> None:
         (lease,), lock = await store.leases(), client.lock("q")
         await lock.acquire()
-        await (client.close() if how == "close" else store.revoke(lease))
+        await (close(client) if how == "close" else store.revoke(lease))
         assert "release" in how or await lock.wait_lost(SOON_S)
         async with store.faults(Fate.RESPONSE_LOST if "resent" in how else Fate.SERVED):
             with pytest.raises(LockLost):
@@ -156,7 +168,9 @@ def test_a_cancellation_at_any_await_leaves_nothing_behind() -> None:
     async def scenario(store, client, point: int) -> bool:
         was_canceled: bool = await cancel_at(point, hold(client))
         await store.settle()
-        assert (store.contents(), await client.leases()) == ({}, ())
+        assert store.contents() == {}
+        await close(client)
+        assert await is_empty(store)
         return was_canceled
 
     assert sweep(with_spare(scenario)) >= 2
@@ -180,7 +194,7 @@ def test_holders_exclude_each_other_under_random_faults(seed: int) -> None:
     async def scenario(store, client) -> None:
         store.late_s = rng.random
         store.fate_of = lambda *_: rng.choice(faults) if rng.random() < 0.08 else Fate.SERVED
-        await asyncio.gather(work(client), work(client), work(store.client()))
+        await asyncio.gather(work(client), work(client), work(store.client().reusing_leases()))
         assert store.counts["LeaseGrant"] < len(tokens)
         await asyncio.sleep(12)
         assert await is_empty(store)
