@@ -101,7 +101,8 @@ def _with_arguments(advice: str) -> str:
     advice = advice.replace("Check --name and the peer URLs", "Give each node its own address")
     advice = re.sub(
         r"Restore with --initial-advertise-peer-urls=.*",
-        "To go on at this address, call kvstore.embed.make_cluster_of_one, on one node only",
+        "To go on at this address, call kvstore.embed.make_cluster_of_one on one node only, with "
+        "that node's address and its secret or tls, and without only_if_lone",
         advice,
     )
     return re.sub(r"start it with --name (.+)", r'open the node with name="\1"', advice)
