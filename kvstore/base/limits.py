@@ -21,6 +21,8 @@ class Limits:
     request_overhead_bytes: int = 512 * KIB
     """A gRPC message that exceeds `request_bytes_max` by more than this is rejected unread."""
     txn_ops_max: int = 128
+    rate_limits_bound_time: bool = False
+    """Whether a user's limit of requests also limits the time that they take."""
     header_list_bytes_max: int = 64 * KIB
     continuation_frames_max: int = 32
     concurrent_streams_max: int = 4_294_967_295

@@ -39,7 +39,8 @@ class Throttle:
         self._releases: dict[str, Budget] = {}
         """Both are apart from `budgets`: a user in debt must keep its leases and free its locks."""
         self._limits: dict[str, RateLimit] = {}
-        accounting.on_spent = self._spent
+        if member.config.limits.rate_limits_bound_time:
+            accounting.on_spent = self._spent
         self.tick()
 
     def tick(self) -> None:

@@ -174,6 +174,9 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
             "Backend size that raises the NOSPACE alarm (0: 2 GiB; negative: no quota).", integer),
         Flag("max-txn-ops", "128", "Maximum number of operations in a transaction.", natural,
             sets="limits.txn_ops_max"),
+        Flag("rate-limit-time", "false",
+            "Let a user's limit of N requests per second also limit them to N percent of the"
+            " member's time. Not in etcd.", boolean, sets="limits.rate_limits_bound_time"),
         Flag("max-request-bytes", "1572864",
             "Maximum size of a client request, in bytes.", natural),
         Flag("max-concurrent-streams", "4294967295",

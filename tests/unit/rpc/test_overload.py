@@ -122,8 +122,8 @@ def test_transactions_in_validation_are_bounded_and_neither_outcome_leaks_their_
 class LimitedUser:
     """A member, and the token of a user who may send one request a second."""
 
-    def __init__(self):
-        self.lab = lab = MemberLab(1)
+    def __init__(self, **limits):
+        self.lab = lab = MemberLab(1, limits=Limits(wal_segment_bytes=16 * KIB, **limits))
         self.machine = machine = lab.leader()
         lab.publish()
         everything = {"permType": "READWRITE", "key": b"\0", "range_end": b"\0"}
@@ -195,15 +195,28 @@ def test_a_batch_is_limited_like_single_calls_and_what_waits_ends_with_the_membe
     assert [call.status for call in [*calls, stream]] == [OK, stopped, stopped, stopped]
 
 
-def test_measured_time_is_a_debt_that_also_keeps_long_bodies_from_being_parsed():
-    user = LimitedUser()
-    services = user.machine._services
-    meter = Meter(services.meters, "/etcdserverpb.KV/Txn", FLOODER, user.metadata)
+def spend_much_time(user):
+    meters = user.machine._services.meters
+    meter = Meter(meters, "/etcdserverpb.KV/Txn", FLOODER, user.metadata)
     meter.charge(1000.0, b"")
-    services.meters.collect()
+    meters.collect()
+    return meter
+
+
+def test_time_is_not_limited_by_default():
+    user = LimitedUser()
+    call = FakeUnaryCall(user.metadata)
+    user.machine.methods[spend_much_time(user).path].handle(call, b"")
+    user.lab.elapse(5.0)
+    assert call.status == OK
+
+
+def test_measured_time_is_a_debt_that_also_keeps_long_bodies_from_being_parsed():
+    user = LimitedUser(rate_limits_bound_time=True)
+    meter = spend_much_time(user)
 
     with pytest.raises(RateLimited):
-        services.body_limits.admit(meter)
+        user.machine._services.body_limits.admit(meter)
     for status in ((RateLimited.code, RateLimited.message), OK):
         call = FakeUnaryCall(user.metadata)
         user.machine.methods[meter.path].handle(call, b"")
