@@ -21,11 +21,11 @@ def test_a_bug_shows_only_with_its_plan_and_its_twin_survives_that(name):
 
 
 def test_half_of_the_programs_block_and_a_third_are_held_out_by_their_names():
-    programs = list(PROGRAMS.values())
+    programs = [each for each in PROGRAMS.values() if each.part != "unseen"]
     assert 2 * sum(each.is_blocking for each in programs) == len(programs) >= 24
     candidates = [each for each in programs if ".known." not in each.scenario.__module__]
     candidates.sort(key=lambda each: hashlib.sha256(each.name.encode()).digest())
-    held_out = {each.name for each in programs if each.is_held_out}
+    held_out = {each.name for each in programs if each.part == "held-out"}
     assert {each.name for each in candidates[: len(programs) // 3]} == held_out
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import hypothesis
 
 from kvstore.simulation import NotSimulated, SimulationFailed, simulated
-from tests.simulation.bugs.catalog import PROGRAMS
+from tests.simulation.bugs.catalog import PARTS, PROGRAMS
 
 CPU_S_MAX = 30
 FOUND_SHARE_MIN = 0.9
@@ -98,8 +98,8 @@ def columns(label, *cells):
 def table(searches):
     yield "CPU-seconds are the mean (and the maximum). A bug's whole search includes shrinking."
     yield columns("", "found", f"in {CPU_S_MAX} s", "accused", "until found", "bug", "twin")
-    for part, is_held_out in (("open", False), ("held out", True)):
-        members = [each for each in searches if PROGRAMS[each.name].is_held_out == is_held_out]
+    for part in PARTS:
+        members = [each for each in searches if PROGRAMS[each.name].part == part]
         for name in dict.fromkeys(each.name for each in members):
             label = f"  {name}{' (blocking)' * PROGRAMS[name].is_blocking}"
             yield row(label, [each for each in members if each.name == name])
@@ -118,7 +118,7 @@ def meets_goal(searches):
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.bugs", description=__doc__)
     parser.add_argument("names", nargs="*", help="programs, by module name; by default all")
-    parser.add_argument("--part", choices=["open", "held-out"], help="only this part")
+    parser.add_argument("--part", choices=list(PARTS), help="only this part")
     parser.add_argument("--only", choices=["bugs", "twins"], help="only these versions")
     parser.add_argument("--searches", type=int, default=3, help="searches in each version")
     parser.add_argument("--jobs", type=int, default=1, help="number of worker processes")
@@ -131,7 +131,7 @@ def main():
         (name, is_fixed)
         for is_fixed in {"bugs": [False], "twins": [True], None: [False, True]}[chosen.only]
         for name in chosen.names or PROGRAMS
-        if chosen.part in (None, "held-out" if PROGRAMS[name].is_held_out else "open")
+        if chosen.part in (None, PROGRAMS[name].part)
         for _ in range(chosen.searches)
     ]
     if not jobs or chosen.jobs < 1:

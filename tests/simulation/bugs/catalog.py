@@ -5,7 +5,9 @@ import pkgutil
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from tests.simulation.bugs import held_out, known, tuning
+from tests.simulation.bugs import held_out, known, tuning, unseen
+
+PARTS = {"open": (known, tuning), "held-out": (held_out,), "unseen": (unseen,)}
 
 
 @dataclass(frozen=True)
@@ -15,10 +17,10 @@ class Program:
     symptom: str
     plan: str
     is_blocking: bool
-    is_held_out: bool
+    part: str
 
 
-def _programs(package):
+def _programs(package, part):
     for found in pkgutil.iter_modules(package.__path__):
         module = importlib.import_module(f"{package.__name__}.{found.name}")
         yield Program(
@@ -27,10 +29,13 @@ def _programs(package):
             module.SYMPTOM,
             module.PLAN,
             module.IS_BLOCKING,
-            is_held_out=package is held_out,
+            part,
         )
 
 
 PROGRAMS = {
-    program.name: program for package in (known, tuning, held_out) for program in _programs(package)
+    program.name: program
+    for part, packages in PARTS.items()
+    for package in packages
+    for program in _programs(package, part)
 }
