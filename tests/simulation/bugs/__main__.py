@@ -62,7 +62,8 @@ def search(job):
     except SimulationFailed as error:
         failure = f"'{error.plan}' {str(error).splitlines()[0]}"
         if program.symptom in str(error.__cause__):
-            found_after_s = symptoms_s[0]
+            # A worker's assertion does not pass through the test, so its time includes shrinking.
+            found_after_s = symptoms_s[0] if symptoms_s else cpu_s() - began
     except NotSimulated as error:
         failure = f"NotSimulated: {error}"
     return Search(name, is_fixed, failure, found_after_s, cpu_s() - began)
