@@ -13,4 +13,6 @@ The programs in `known` and `tuning` are open: the search may be tuned on them. 
 measure how well that carries over, so do not read or run them while tuning. `known` has twelve
 kinds that were tried on an earlier search. Of the other twelve, the eight whose module names have
 the lowest SHA-256 were held out, before any search had run on them.
+
+Those in `unseen` were written without knowledge of the search. Do not tune on them either.
 """
