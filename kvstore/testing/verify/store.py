@@ -156,7 +156,7 @@ def _explaining(where: str, key_prefix: str) -> Iterator[None]:
     except (Unavailable, OutcomeUnknown) as error:
         raise CannotVerify(
             f"no response from {where}: {error}. Start the cluster (`make cluster`), "
-            "or check --endpoints and the TLS options"
+            "or check --endpoints (client URLs, not peer URLs) and the TLS options"
         ) from error
     except RpcError as error:
         raise CannotVerify(f"{where} refuses a request that the test needs: {error}") from error
