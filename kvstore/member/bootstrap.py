@@ -73,6 +73,11 @@ class OpenedMember:
     applied: Applied
     recovery_mark: RecoveryMark
 
+    @property
+    def backend(self) -> Backend:
+        """The keyspace as stored, without the log's later entries. For offline tools."""
+        return self.machine.backend
+
     def close(self) -> None:
         """Close the files, unless a `Node` has taken them over."""
         self.wal.close()

@@ -60,7 +60,7 @@ def rebuild(data_dir: Path, peer_url: str) -> Path:
         try:
             with closing(_open(data_dir, files)) as source:
                 load = partial(_copy, source)
-                size_bytes = max(source.machine.backend.size_bytes, Limits().quota_bytes)
+                size_bytes = max(source.backend.size_bytes, Limits().quota_bytes)
                 restored = restore_with(load, _plan(data_dir, source, peer_url), size_bytes)
             failpoint.hit("cluster_of_one_after_copy")
             former = files.member.rename(data_dir / f"member.before-{restored.cluster_id:x}")
@@ -122,7 +122,7 @@ def _copy(source: OpenedMember, backend: Backend) -> Loaded:
     """Copy the keyspace, and apply the whole log: any of its entries may have been acknowledged."""
     cluster, journal = source.identity.cluster_id, source.journal
     builder = SnapshotBuilder(backend, None)
-    with closing(source.machine.backend.begin_read()) as stored:
+    with closing(source.backend.begin_read()) as stored:
         for chunk in snapshot_chunks(stored, head_of(stored, cluster, b""), chunk_bytes_max=MIB):
             builder.add(chunk)
     builder.require_complete()

@@ -1,5 +1,6 @@
 """A blocking call that is alone needs no other thread, and stays right when it gets company."""
 
+import os
 import signal
 import threading
 from collections.abc import Iterator
@@ -81,6 +82,7 @@ def test_a_receiving_caller_notices_other_threads(client, member, company: str) 
     connection = connection_of(client)
     with ThreadPoolExecutor() as pool:
         member.pause()
+        os.waitpid(member.pid, os.WUNTRACED)  # until then, one of its threads may still respond
         try:
             first = pool.submit(client.get, "k")
             wait_until(lambda: connection._is_receiver_waiting, what="the first call")
