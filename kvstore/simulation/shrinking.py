@@ -59,11 +59,21 @@ def _simpler(failed: Run, tried: dict[Plan, Run]) -> Iterator[Plan]:
     yield from reversed(rests)
     for rest in rests:
         yield from moved(failed, replace(tried[rest], plan=rest))
+    for dropped, rest in zip(faults, rests, strict=True):
+        yield Plan(seed, tuple(_without_retry(fault, dropped) for fault in rest.faults))
     for at, fault in enumerate(faults):
         for variant in _variants(fault):
             yield Plan(seed, (*faults[:at], variant, *faults[at + 1 :]))
     for smaller in range(min(seed, _SMALL_SEEDS)):
         yield Plan(smaller, faults)
+
+
+def _without_retry(fault: PlannedFault, dropped: PlannedFault) -> PlannedFault:
+    """Renumber `fault`, supposing that `dropped` only caused one more request before it."""
+    is_counted_alike = (fault.worker, fault.at_renewal) == (dropped.worker, dropped.at_renewal)
+    if is_counted_alike and 0 < dropped.request < fault.request:
+        return replace(fault, request=fault.request - 1)
+    return fault
 
 
 def _variants(fault: PlannedFault) -> Iterator[PlannedFault]:
