@@ -5,7 +5,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from kvstore.simulation.faults import Plan, PlannedFault
+from kvstore.simulation.faults import Fault, Plan, PlannedFault
 from kvstore.simulation.world import Run
 
 _SMALL_SEEDS = 3
@@ -84,3 +84,5 @@ def _variants(fault: PlannedFault) -> Iterator[PlannedFault]:
         yield replace(fault, until=replace(fault.until, delay_s=0.0))
     if fault.delay_s:
         yield replace(fault, delay_s=0.0)
+    if fault.kind is Fault.DELAY_REQUEST and not fault.duration_s and fault.until is None:
+        yield replace(fault, kind=Fault.LOSE_RESPONSE)  # much the same, and easier to read
