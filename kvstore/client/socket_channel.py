@@ -236,7 +236,7 @@ class _Connection:
     def prepare_call(self) -> bool:
         """Return whether a new call may use the connection."""
         if self._actor == threading.get_ident():
-            # A signal handler has interrupted the lock's holder, and would wait for it in vain.
+            # A signal handler has interrupted the lock's holder, so waiting would deadlock.
             self.calls.is_closing = True
         elif self.is_standing_by and (opened := self._socket) and self._ready([opened], 0.0):
             # A write to a server that has just hung up would have an unknown outcome.

@@ -54,7 +54,7 @@ class WatchProgress:
         self.next_revision = self.next_revision or header.revision + 1
 
     def revision_request(self) -> rpc_pb2.RangeRequest:
-        """Return a cheap linearizable read that whoever may watch the keys may send."""
+        """Return a cheap linearizable read that needs only the watch's permission."""
         key = self._options.key_prefix + self._keys[0]
         return rpc_pb2.RangeRequest(key=key or b"\0", count_only=True)
 

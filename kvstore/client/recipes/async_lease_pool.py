@@ -68,7 +68,7 @@ class AsyncPooledLease(AsyncLease):
         """End the block without revoking the lease."""
         spare = Spare(self._lease_id, self._ttl_s, self._renewal)
         self._owner = 0
-        self._lease_id ^= 1  # to whoever asks from now on, it has to look revoked
+        self._lease_id ^= 1  # later callers must see a revoked lease
         if self._keeper is not None:
             # The keeper marks its schedule as lost when it ends.
             spare = spare._replace(renewal=copy.copy(self._renewal))
