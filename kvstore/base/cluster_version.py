@@ -30,5 +30,7 @@ REQUEST_IDS: Final = HISTORIES
 """A write may have a request ID, under which the keyspace stores its outcome."""
 BOUND_BATCHES: Final = HISTORIES
 """A forwarded batch names its term, and may be empty. A leader appends batches only in order."""
+CAPS: Final = 6
+"""Users and prefixes may have caps, which have operations and records of their own."""
 
-NEWEST_VERSION: Final = HISTORIES
+NEWEST_VERSION: Final = CAPS
