@@ -4,9 +4,10 @@ import json
 import os
 import signal
 import subprocess
+import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,6 +23,44 @@ _PROC = Path("/proc")
 _CMDLINE_READS_MAX = 50
 _CMDLINE_RETRY_S = 0.001
 _POLL_S = 0.02
+
+
+class StopRequest:
+    """An event with one waiter, which a signal handler may set.
+
+    A `threading.Event` deadlocks if the handler interrupts a `wait` that holds the event's lock.
+    """
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._latch = threading.Lock()
+        self._latch.acquire()
+
+    def set(self) -> None:
+        """Request the stop."""
+        if not self._is_set:
+            self._is_set = True
+            self._latch.release()
+
+    def is_set(self) -> bool:
+        """Whether the stop was requested."""
+        return self._is_set
+
+    def wait(self, timeout_s: float) -> bool:
+        """Wait for the request, and return whether it was made."""
+        return self._is_set or self._latch.acquire(timeout=timeout_s)
+
+
+@contextmanager
+def stop_signals(*numbers: signal.Signals) -> Iterator[StopRequest]:
+    """Yield a request that these signals set instead of terminating the process."""
+    stopping = StopRequest()
+    before = {number: signal.signal(number, lambda *_: stopping.set()) for number in numbers}
+    try:
+        yield stopping
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
 
 
 class SupervisedProcess:

@@ -3,10 +3,8 @@
 import os
 import signal
 import sys
-import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -29,6 +27,7 @@ from kvstore.local.members import (
     write_state,
 )
 from kvstore.local.ports import free_base_port, owner, ports_of, taken_ports
+from kvstore.local.supervision import StopRequest, stop_signals
 from kvstore.local.tls_directory import MEMBER_NAME, PEER_HOST, UI_NAME, TlsDirectory
 from kvstore.local.topology import LocalState, MemberPlan, Topology
 from kvstore.local.view import (
@@ -110,13 +109,13 @@ def _up(
         # Written before any member starts, so that a later `up` finds the same topology.
         write_state(LocalState(topology=topology, member_pids={}, launcher_pid=None))
         cluster = LocalCluster(topology, command=command)
-        with _stop_signals() as stopping:
+        with stop_signals(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as stopping:
             return _run(cluster, stopping, wanted, when_ready, is_detached=is_detached)
 
 
 def _run(
     cluster: LocalCluster,
-    stopping: threading.Event,
+    stopping: StopRequest,
     wanted: _AddOns,
     when_ready: Callable[[], None],
     *,
@@ -182,9 +181,7 @@ def _place(cluster: LocalCluster, options: Mapping[str, str]) -> companion.Place
     )
 
 
-def _wait_until_ready(
-    cluster: LocalCluster, stopping: threading.Event, view: View
-) -> list[MemberPlan]:
+def _wait_until_ready(cluster: LocalCluster, stopping: StopRequest, view: View) -> list[MemberPlan]:
     """Wait until every member is healthy or has exited, and return the healthy ones.
 
     Exited members are tolerated as long as a quorum remains.
@@ -224,7 +221,7 @@ def _wait_until_ready(
 def _supervise(
     cluster: LocalCluster,
     add_ons: companion.Companions,
-    stopping: threading.Event,
+    stopping: StopRequest,
     view: View,
 ) -> int:
     """Show the members until a signal arrives or all exit. With add-ons, restart what exits."""
@@ -281,19 +278,6 @@ def _log_end(member: MemberStatus) -> str:
     if lines and lines[-1].startswith('{"level":"fatal"'):
         lines = lines[-1:]  # it says everything
     return "\n".join(f"  {line}" for line in lines[-_LOG_LINES_SHOWN:]) or "  (empty)"
-
-
-@contextmanager
-def _stop_signals() -> Iterator[threading.Event]:
-    """Yield an event that SIGINT, SIGTERM and SIGHUP set instead of terminating the process."""
-    stopping = threading.Event()
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    before = {number: signal.signal(number, lambda *_: stopping.set()) for number in numbers}
-    try:
-        yield stopping
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
 
 
 def _daemonize(work: Callable[[Callable[[], None]], int], log_file: Path) -> int:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from kvstore.local.supervision import StopRequest
 from kvstore_kube.launcher import add_ons, nodes
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network
@@ -67,7 +68,7 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     supervisor = Supervisor(
         [program for program in programs if program.name not in without], directory
     )
-    stopping = threading.Event()
+    stopping = StopRequest()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stopping.set())
     announcing = threading.Thread(
@@ -95,6 +96,6 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     (directory / nodes.RUNNING).unlink()
 
 
-def _announce(readiness: Readiness, stopping: threading.Event) -> None:
+def _announce(readiness: Readiness, stopping: StopRequest) -> None:
     if names := asyncio.run(readiness.wait(stopping)):
         print(f"ready: {','.join(names)}", flush=True)

@@ -1,11 +1,11 @@
 """Waits until the nodes of a local cluster are ready. The store also has the last run's status."""
 
 import asyncio
-import threading
 import time
 from contextlib import suppress
 from pathlib import Path
 
+from kvstore.local.supervision import StopRequest
 from kvstore_kube.controllers.nodes import node_health
 from kvstore_kube.controllers.storage.default_class import ensure_default_class
 from kvstore_kube.informer.api import Api, ApiError, Unreachable
@@ -34,7 +34,7 @@ class Readiness:
         self._started_at = time.time()
         self._exited = exited_containers(directory)
 
-    async def wait(self, stopping: threading.Event) -> list[str]:
+    async def wait(self, stopping: StopRequest) -> list[str]:
         """Create the default StorageClass, and return the ready nodes; none if `stopping`."""
         async with HttpApi(from_kubeconfig(self._kubeconfig), field_manager="kvstore-local") as api:
             has_class = False

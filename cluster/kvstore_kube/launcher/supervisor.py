@@ -4,7 +4,6 @@ import os
 import re
 import signal
 import subprocess
-import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from pathlib import Path
 
 from kvstore.local.supervision import (
     LIST_FILE,
+    StopRequest,
     SupervisedProcess,
     command_line,
     read_list,
@@ -44,7 +44,7 @@ class Supervisor:
         self._list_file = directory / LIST_FILE
         self._kept: dict[str, SupervisedProcess] = {}
 
-    def run(self, stopping: threading.Event) -> None:
+    def run(self, stopping: StopRequest) -> None:
         """Keep all processes running until `stopping` is set, then stop them."""
         try:
             for program in self._programs:

@@ -2,12 +2,13 @@
 
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from kvstore.local.removal import query_membership
-from kvstore.local.supervision import read_list, stop_processes
+from kvstore.local.supervision import read_list, stop_processes, stop_signals
 from kvstore.local.topology import Topology
 from tests.support.ports import free_ports
 
@@ -31,3 +32,21 @@ def test_membership_is_unknown_with_a_damaged_identity_and_no_peers(tmp_path: Pa
     (member.data_dir / "member").mkdir(parents=True)
     (member.data_dir / "member" / "identity.json").write_text("{")
     assert query_membership(member, []) is None
+
+
+@pytest.mark.parametrize("interrupted_step", range(20))
+def test_a_stop_signal_may_interrupt_any_step_of_the_wait(interrupted_step):
+    steps = iter(range(1000))
+
+    def interrupt(*_):
+        if next(steps) == interrupted_step:
+            signal.raise_signal(signal.SIGTERM)
+
+    with stop_signals(signal.SIGTERM) as stopping:
+        assert not stopping.wait(0)
+        sys.setprofile(interrupt)
+        try:
+            is_stopped = any(stopping.wait(0.001) for _ in range(20))
+        finally:
+            sys.setprofile(None)
+    assert is_stopped
