@@ -42,6 +42,11 @@ def may_be_restored_as(derived: ClusterId, actual: ClusterId) -> bool:
     return (derived ^ actual) % (1 << _STEM_BITS) == 0
 
 
+def is_restored_in_place(earlier: int, later: int) -> bool:
+    """Whether a restore with the same peer URLs and token has changed a cluster's ID."""
+    return earlier != later and may_be_restored_as(ClusterId(earlier), ClusterId(later))
+
+
 def _first_8_bytes(data: bytes) -> int:
     # Not for security: SHA-1 only makes the IDs that clients display equal to etcd's.
     return int.from_bytes(hashlib.sha1(data, usedforsecurity=False).digest()[:8], "big")

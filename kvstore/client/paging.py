@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from kvstore.base.etcd_ids import is_restored_in_place
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
 from kvstore.base.limits import MIB
 from kvstore.client.errors import ClusterReplaced
@@ -50,7 +51,7 @@ class Pager:
         if self.revision <= 0:
             self.revision = page.header.revision
         self.header = self.header or replace(page.header, revision=self.revision)
-        if page.header.cluster_id != self.header.cluster_id:
+        if is_restored_in_place(self.header.cluster_id, page.header.cluster_id):
             raise ClusterReplaced(page.header.cluster_id, self.revision)
         known = page.count if self._remaining is None else self._remaining
         self._remaining = known - len(page.kvs)

@@ -58,12 +58,17 @@ class Watch:
     def after(self, header: Header) -> Self:
         """Continue from the response that had `header`, and return the watch.
 
-        The watch then also notices a cluster that was replaced before it was entered. Unless it has
-        a position, such as a `start_revision`, it begins after the header's revision.
+        Any other cluster then raises `ClusterReplaced`, even before the watch is entered. Unless it
+        has a position, such as a `start_revision`, it begins after the header's revision.
         """
         if not isinstance(header, Header):
             raise TypeError(f"after takes the header of a result, not {type(header).__name__}")
         self._progress.continue_from(header)
+        return self
+
+    def pin_cluster(self) -> Self:
+        """Raise `ClusterReplaced` for any change of the cluster's ID, and return the watch."""
+        self._progress.follows_migration = False
         return self
 
     def __enter__(self) -> Self:

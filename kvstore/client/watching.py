@@ -7,6 +7,7 @@ from collections import deque
 from dataclasses import dataclass, replace
 
 from kvstore.base.errors import Code, Compacted, InvalidAuthToken, PermissionDenied
+from kvstore.base.etcd_ids import is_restored_in_place
 from kvstore.client import decoding, namespacing
 from kvstore.client.endpoints import Reconnection
 from kvstore.client.errors import AttemptFailed, ClusterReplaced, WatchCanceled, token_is_stale
@@ -39,6 +40,8 @@ class WatchProgress:
         self.is_member_behind = False
         """Whether the stream began below a revision that was seen: see `check_revision`."""
         self._cluster_id = 0
+        self.follows_migration = True
+        """Whether a cluster with an unrelated ID is taken to continue the history."""
         self._seen_revision = 0
         """The latest revision before `next_revision` that the cluster is known to have reached."""
         self._keys = on_the_wire(keys)
@@ -51,6 +54,7 @@ class WatchProgress:
     def continue_from(self, header: Header) -> None:
         """Expect the cluster that sent `header`."""
         self._cluster_id, self._seen_revision = header.cluster_id, header.revision
+        self.follows_migration = False
         self.next_revision = self.next_revision or header.revision + 1
 
     def revision_request(self) -> rpc_pb2.RangeRequest:
@@ -104,7 +108,7 @@ class WatchProgress:
 
         Raises:
             Compacted: the revisions that the watch needs have been compacted.
-            ClusterReplaced: the response is from another cluster than the earlier ones.
+            ClusterReplaced: the cluster was restored, or has changed although it is pinned.
             AttemptFailed: the token is stale. Report it to `reconnection` as a stream failure.
             WatchCanceled: the server canceled the watch.
         """
@@ -121,9 +125,11 @@ class WatchProgress:
                 raise AttemptFailed(Code.UNAUTHENTICATED, InvalidAuthToken.message)
             raise WatchCanceled(response.cancel_reason or "etcdserver: watch canceled")
         header = response.header
-        self._cluster_id = self._cluster_id or header.cluster_id
         if header.cluster_id not in {self._cluster_id, 0}:  # etcd's proxy may leave it out
-            raise self._replaced(header)
+            is_restored = is_restored_in_place(self._cluster_id, header.cluster_id)
+            if self._cluster_id and (is_restored or not self.follows_migration):
+                raise self._replaced(header)
+            self._cluster_id = header.cluster_id
         batch = self._advance(response)
         reached = min(header.revision, self.next_revision - 1)
         self._seen_revision = max(self._seen_revision, reached)

@@ -1,7 +1,6 @@
 """Watches, scans and recipes notice that another cluster has taken the place of theirs."""
 
 import shutil
-from pathlib import Path
 
 import pytest
 
@@ -14,7 +13,8 @@ pytestmark = [pytest.mark.slow]
 PATIENT = Timing(timeout_s=60)
 
 
-def test_a_restore_is_noticed_although_the_revision_has_caught_up(tmp_path: Path) -> None:
+@pytest.mark.parametrize("keeps_token", [True, False])
+def test_a_restore_is_noticed_although_the_revision_has_caught_up(tmp_path, keeps_token):
     snapshot = str(tmp_path / "snapshot")
     with Cluster(1) as cluster, cluster.client(timing=PATIENT) as client:
         (member,), (listed,) = cluster.members, client.member_list()
@@ -29,6 +29,7 @@ def test_a_restore_is_noticed_although_the_revision_has_caught_up(tmp_path: Path
             ctl(
                 *("snapshot", "restore", snapshot, f"--data-dir={member.data_dir}"),
                 f"--name={member.name}",
+                f"--initial-cluster-token={cluster.directory.name if keeps_token else 'new'}",
                 f"--initial-cluster={member.name}={listed.peer_urls[0]}",
                 f"--initial-advertise-peer-urls={listed.peer_urls[0]}",
             )
@@ -36,7 +37,8 @@ def test_a_restore_is_noticed_although_the_revision_has_caught_up(tmp_path: Path
             client.put("k/3", "")
             now = client.put("k/4", "").header
 
-            for reader in (watch, scan, client.watch(prefix("k/")).after(before)):
+            readers = (watch, scan) if keeps_token else (watch.pin_cluster(),)
+            for reader in (*readers, client.watch(prefix("k/")).after(before)):
                 with pytest.raises(ClusterReplaced, match="read the keys again") as caught:
                     next(reader)
                 assert caught.value.cluster_id == now.cluster_id != before.cluster_id

@@ -51,7 +51,7 @@ def watch_for(client: AsyncKeyspace, wait: Wait, *, after: int) -> AsyncWatch:
         start_revision=after + 1,
         previous=wait.last_mark is not None,
         no_puts=not wait.sees_puts,
-    )
+    ).pin_cluster()
 
 
 async def next_event(watch: AsyncWatch, wait: Wait, deadline: Deadline) -> Event | None:

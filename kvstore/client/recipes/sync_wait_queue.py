@@ -52,7 +52,7 @@ def watch_for(client: Keyspace, wait: Wait, *, after: int) -> Watch:
         start_revision=after + 1,
         previous=wait.last_mark is not None,
         no_puts=not wait.sees_puts,
-    )
+    ).pin_cluster()
 
 
 def next_event(watch: Watch, wait: Wait, deadline: Deadline) -> Event | None:

@@ -290,7 +290,7 @@ def _until(
     """Return after events that matter or may have been missed, the deadline, or the lease."""
     unregister = lease.on_lost(watch.close)
     try:
-        with watch:
+        with watch.pin_cluster():
             while (batch := watch.next_batch(deadline.remaining_s)) is not None:
                 if matters(batch.events) or deadline.has_passed:
                     return

@@ -3,6 +3,8 @@
 import pytest
 
 from kvstore.base.errors import Code, Compacted
+from kvstore.base.etcd_ids import restored_cluster_id
+from kvstore.client import decoding
 from kvstore.client.endpoints import Endpoint, Reconnection, Rotation
 from kvstore.client.errors import AttemptFailed, ClusterReplaced, WatchCanceled
 from kvstore.client.watching import WatchOptions, WatchProgress
@@ -109,9 +111,21 @@ def test_a_member_that_lags_is_told_from_a_cluster_that_went_back() -> None:
 def test_a_response_without_a_cluster_id_is_from_the_same_cluster() -> None:
     progress = progress_of(WatchOptions())
     responses = [created(7), changed(8, b"k"), created(20)]
-    responses[0].header.cluster_id, responses[2].header.cluster_id = 1, 2
+    responses[0].header.cluster_id, responses[2].header.cluster_id = 1, restored_cluster_id(1, b"")
     progress.receive(responses[0])
     assert progress.receive(responses[1]) is not None
     with pytest.raises(ClusterReplaced) as caught:
         progress.receive(responses[2])
     assert caught.value.compact_revision == start_revision(progress) == 9
+
+
+def test_a_watch_follows_a_migration_unless_it_was_tied_to_a_cluster() -> None:
+    old, new = created(7), created(20)
+    old.header.cluster_id, new.header.cluster_id = 1, 2
+    plain, tied = progress_of(WatchOptions()), progress_of(WatchOptions())
+    plain.receive(old)
+    plain.receive(new)
+    assert start_revision(plain) == 8
+    tied.continue_from(decoding.header(old.header))
+    with pytest.raises(ClusterReplaced):
+        tied.receive(new)

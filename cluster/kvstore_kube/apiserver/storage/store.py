@@ -282,7 +282,7 @@ class Store:
                 raise Replaced
 
         try:
-            async with watch:
+            async with watch.pin_cluster():
                 yield StoreWatch(watch, check)
         except ClusterReplaced:
             self._end(history)
