@@ -8,8 +8,9 @@ from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
 SCRIPTS = {
-    "many-keys": ("store.many_keys", "Measure 1 million and 10 million keys, in 40 minutes."),
-    "maintenance": ("store.maintenance", "Measure puts during a backup and a defragmentation."),
+    "large": ("store.large.command", "Measure a store of gigabytes, and its maintenance."),
+    "many-keys": ("store.many_keys", "Run `large` for the throughput with millions of keys."),
+    "maintenance": ("store.maintenance", "Run `large` for maintenance under saturating puts."),
     "open-pages": ("store.open_pages", "Measure puts with ten tabs of the web UI open."),
     "read-replicas": ("store.read_replicas", "Measure 5,000 watchers on leader and replicas."),
     "embedding": ("library.embedding", "Measure embedded nodes, beside pysyncobj."),

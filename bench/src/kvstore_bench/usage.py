@@ -16,6 +16,11 @@ def written_bytes(pids: list[int]) -> int:
     return sum(_proc_field(pid, "io", "write_bytes") for pid in pids)
 
 
+def passed_bytes(pids: list[int]) -> int:
+    """Return the bytes that the processes have passed to write calls, on files and sockets."""
+    return sum(_proc_field(pid, "io", "wchar") for pid in pids)
+
+
 def cpu_since(before: float, pids: list[int]) -> float:
     """Return the CPU time used since `before`, at least half a clock tick."""
     return max(cpu_time_s(pids) - before, CPU_RESOLUTION_S)
