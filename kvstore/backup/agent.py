@@ -83,7 +83,7 @@ class BackupAgent:
         """`source` is the state that this member was restored to."""
         self._source = source
         self._member = member = node.member
-        self._housekeeping = node.housekeeping
+        self._retention = node.retention
         self._journal = member.consensus.journal
         self._archive = archive
         self._policy = policy
@@ -217,7 +217,7 @@ class BackupAgent:
             # Until a chain is chosen, any entry may be needed.
             held = 0 if self._session.head is None else min(held, self._session.head.at.index)
         held = max(held, marks.newest.index - self._policy.held_entries_max)
-        self._housekeeping.backup_index = LogIndex(held)
+        self._retention.backup_index = LogIndex(held)
 
     # --- choosing a chain
 

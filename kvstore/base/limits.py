@@ -65,6 +65,8 @@ class Limits:
 
     A member that needs older entries gets a snapshot.
     """
+    wal_held_bytes_max: int = 64 * GIB
+    """Behind a snapshot or a defragmentation, the WAL may grow to the size of the data, or this."""
     journal_bytes_max: int = 128 * MIB
     """The most bytes of log entries kept in memory."""
     retained_entries: int = 5000
@@ -100,5 +102,6 @@ class Limits:
             self,
             wal_segment_bytes=min(self.wal_segment_bytes, segment_bytes),
             wal_retained_bytes_max=min(self.wal_retained_bytes_max, 4 * segment_bytes),
+            wal_held_bytes_max=min(self.wal_held_bytes_max, 4 * segment_bytes),
             checkpoint_wal_bytes=min(self.checkpoint_wal_bytes, 2 * segment_bytes),
         )

@@ -7,7 +7,6 @@ from functools import partial
 from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import MemberFailed, Stopped, StorageFull
-from kvstore.base.ids import LogIndex
 from kvstore.member.bootstrap import OpenedMember
 from kvstore.member.config import MemberConfig
 from kvstore.member.failures import FailStopWorker, request_failed, run_or_stop
@@ -19,6 +18,7 @@ from kvstore.member.maintenance.defragmentation import Defragmentation
 from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.maintenance.integrity import Integrity
 from kvstore.member.maintenance.quota_keeper import QuotaKeeper
+from kvstore.member.maintenance.retention import Retention
 from kvstore.member.maintenance.snapshots import Snapshots
 from kvstore.member.maintenance.timekeeper import Timekeeper
 from kvstore.member.member import Member
@@ -132,15 +132,14 @@ class Node:
         self.keeper = LeaseKeeper(member)
         self.reconfiguration = Reconfiguration(member)
         self.voters = VoterKeeper(member, self.reconfiguration)
-        self.repairs = Responder(member, self.reconfiguration)
+        self.retention = Retention(member, opened.wal)
+        self.repairs = Responder(member, self.reconfiguration, self.retention)
         self.versions = ClusterVersions(member, opened.identity)
         self.timekeeper = Timekeeper(member)
         self._auto_compaction = AutoCompaction(member, self.timekeeper, config.auto_compaction)
         self._quota_keeper = QuotaKeeper(member, config.auto_compaction)
         self.corruption = CorruptionCheck(member, config.corruption)
-        self.housekeeping = Housekeeping(
-            member, opened.wal, opened.journal, worker, sent_index=self._lowest_sent_index
-        )
+        self.housekeeping = Housekeeping(member, opened.wal, opened.journal, worker, self.retention)
         self.recovery = Recovery(member, opened.recovery_mark, self.housekeeping, worker)
         self._snapshots = Snapshots(
             member,
@@ -148,6 +147,7 @@ class Node:
             opened.applied.generation,
             self.housekeeping,
             worker,
+            retention=self.retention,
             before_receiving=self._cancel_defragmentation,
             installed=partial(self.hub.rebase, history),
         )
@@ -155,7 +155,7 @@ class Node:
         self.defragmentation = Defragmentation(
             member,
             opened.keyspaces,
-            opened.journal,
+            self.retention,
             self._snapshots,
             self.housekeeping,
             copier,
@@ -213,10 +213,6 @@ class Node:
         self._snapshots.tick()
         self.repairs.donor.tick()
         self.corruption.tick()
-
-    def _lowest_sent_index(self) -> LogIndex | None:
-        sent = (self._snapshots.lowest_sent_index(), self.repairs.donor.transfers.lowest_index())
-        return min((index for index in sent if index is not None), default=None)
 
     def _cancel_defragmentation(self) -> None:
         self.defragmentation.cancel()

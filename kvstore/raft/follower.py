@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from kvstore.base.errors import Diverged, LogRolledBack
 from kvstore.base.ids import LogIndex, MemberId, Term
+from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Entry
 from kvstore.raft.journal import Journal
 from kvstore.raft.messages import HEARTBEAT_SEQUENCE, Ack, Append, Reject
@@ -33,7 +34,7 @@ class Follower:
     locally. The acknowledged index is computed at send time, so no response waits for an fsync.
     """
 
-    def __init__(self, state: State, library: Library, pre_votes: PreVotes) -> None:
+    def __init__(self, state: State, library: Library, pre_votes: PreVotes, limits: Limits) -> None:
         self._state = state
         self._library = library
         self._pre_votes = pre_votes
@@ -42,6 +43,8 @@ class Follower:
         self._acknowledged = (Term(0), LogIndex(0))
         self._acknowledged_at = -float("inf")
         self._is_ack_requested = False
+        self._unapplied_bytes_max = limits.journal_bytes_max // 2
+        self._leader_commit = LogIndex(0)
 
     def on_append(self, leader: MemberId, append: Append) -> None:
         """Handle AppendEntries: check consistency, then append the new entries."""
@@ -65,6 +68,7 @@ class Follower:
             # AppendEntries 4: append the new entries.
             for entry in outcome.entries:
                 journal.append(entry)
+        self._leader_commit = append.commit
         self.verify(outcome.verified)
         # AppendEntries 5: advance the commit index, but only over verified entries (F7).
         state.commit(min(append.commit, outcome.verified))
@@ -111,6 +115,8 @@ class Follower:
             return
         index = min(verified, state.journal.durable_index)
         known_term, known = self._acknowledged
+        if index < self._leader_commit and known_term == state.term and self._has_backlog():
+            index = known  # no commit waits for these entries, and more would only fill the memory
         is_new = known_term != state.term or index > known
         is_late = self._is_ack_requested and (
             state.now - self._acknowledged_at >= state.timing.heartbeat_s / 2
@@ -120,6 +126,11 @@ class Follower:
             self._acknowledged = (state.term, index)
             self._acknowledged_at = state.now
             state.send(state.leader, Ack(state.term, index))
+
+    def _has_backlog(self) -> bool:
+        state = self._state
+        unapplied_bytes = state.journal.bytes_between(state.applied_index, state.commit_index)
+        return unapplied_bytes > self._unapplied_bytes_max
 
 
 def compare(journal: Journal, append: Append, *, committed: LogIndex) -> Match | Mismatch:

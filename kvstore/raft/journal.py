@@ -1,6 +1,7 @@
 """Raft's persistent state (figure 2): the log, the current term and the vote.
 
-Entries are kept in memory and in the write-ahead log.
+Entries are kept in memory and in the write-ahead log. Entries up to the base can be *retained*:
+they are then only in the WAL, and of their terms only the changes are in memory.
 
 Invariants:
 * indexes are contiguous: entry k of the list has index `first_index + k`. The list is never empty;
@@ -12,6 +13,7 @@ Invariants:
 """
 
 from bisect import bisect_right
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -20,11 +22,11 @@ from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.membership import decode_membership, encode_membership
-from kvstore.wal.recovery import WalBase
+from kvstore.wal.recovery import WalBase, WalEntry
 from kvstore.wal.write_ahead_log import Recovered, WriteAheadLog
 
 FIRST_INDEX: Final = LogIndex(1)
-_ENTRY_OVERHEAD: Final = 64
+ENTRY_OVERHEAD: Final = 64
 """Added to each entry's size, so that a limit on bytes also limits the number of entries."""
 
 _STATE_BYTES: Final = 64
@@ -52,6 +54,11 @@ class Journal:
     """Each membership with the index of its entry; the first one has the index of the base."""
     term_starts: list[Entry]
     """The entries above the base that hold a leader's token (`kvstore.apply.term_marks`)."""
+    _retained_after: LogIndex | None
+    _retained_terms: list[tuple[LogIndex, Term]]
+    """Each term between `oldest_index` and the base, with an index from which on it holds."""
+    oldest_index: LogIndex
+    """The entries after this one can be read. It is `first_index` unless entries are retained."""
     # Cached, because they are read many times per loop iteration:
     first_index: LogIndex
     """The index of the base entry, of which only the term is kept."""
@@ -65,9 +72,8 @@ class Journal:
         self._wal = wal
         base = recovered.base
         self._begin(LogIndex(base.index), Term(base.term), decode_membership(base.membership))
-        for index, term, kind, data in recovered.entries:
-            entry = Entry(LogIndex(index), Term(term), EntryKind(kind), data)
-            self._remember(entry, sequence=0)
+        for stored in recovered.entries:
+            self._remember(_entry_of(stored), sequence=0)
         self.term = Term(recovered.term)
         """The last saved term; entries may have a later one."""
         self.vote = MemberId(recovered.vote) if recovered.vote else None
@@ -129,6 +135,19 @@ class Journal:
         if 0 <= position < len(self._log):
             return self._log[position].term
         return None
+
+    def known_term(self, index: LogIndex) -> Term | None:
+        """Like `term_at`, but back to `oldest_index`."""
+        if self.oldest_index <= index < self.first_index:
+            terms = self._retained_terms
+            return terms[bisect_right(terms, (index + 1, -1)) - 1][1]
+        return self.term_at(index)
+
+    def reader(self, since: LogIndex, bytes_max: int) -> Callable[[], list[Entry]]:
+        """Return a function for any thread that reads retained entries; see `ReadJob.run`."""
+        assert self.oldest_index < since <= self.first_index, "the entry is not retained"
+        job = self._wal.begin_read(since, self.first_index, bytes_max)
+        return lambda: [_entry_of(stored) for stored in job.run()]
 
     def bytes_between(self, after: LogIndex, upto: LogIndex) -> int:
         """Return the total size of the entries in (`after`, `upto`]."""
@@ -213,6 +232,12 @@ class Journal:
         if known:
             self.durable_index = LogIndex(self.first_index + known - 1)
 
+    def retain(self, after: LogIndex | None) -> None:
+        """Keep the entries after this index in the WAL when they are compacted; None keeps none."""
+        self._retained_after = after
+        self._wal.retain(after)
+        self._advance_oldest()
+
     def compact(self, upto: LogIndex) -> None:
         """Discard the entries below `upto`, which becomes the base."""
         position = upto - self.first_index
@@ -220,6 +245,11 @@ class Journal:
             return
         base_membership = self.membership_at(upto)
         base = self._log[position]
+        terms = self._retained_terms
+        if base.term != terms[-1][1]:
+            for entry in self._log[: position + 1]:
+                if entry.term != terms[-1][1]:
+                    terms.append((entry.index, entry.term))
         # The base's payload is no longer needed, and may be large.
         self._log[: position + 1] = [Entry(upto, base.term, base.kind, b"")]
         del self._sequences[:position]
@@ -228,6 +258,7 @@ class Journal:
         newer = [known for known in self._memberships if known[0] > upto]
         self._memberships = [(upto, base_membership), *newer]
         self.first_index = upto
+        self._advance_oldest()
         self._wal.release(upto, base.term, encode_membership(base_membership))
 
     def reset(
@@ -294,14 +325,27 @@ class Journal:
         self.term_starts = []
         self._memberships = [(index, membership)]
         self.first_index, self.last_index, self.membership = index, index, membership
+        self.oldest_index, self._retained_after, self._retained_terms = index, None, [(index, term)]
+
+    def _advance_oldest(self) -> None:
+        after = self.first_index if self._retained_after is None else self._retained_after
+        self.oldest_index = max(self.oldest_index, min(after, self.first_index))
+        terms = self._retained_terms
+        while len(terms) > 1 and terms[1][0] <= self.oldest_index:
+            del terms[0]
 
     def _remember(self, entry: Entry, sequence: int) -> None:
         self._log.append(entry)
         self.last_index = entry.index
         self._sequences.append(sequence)
-        self._ends.append(self._ends[-1] + len(entry.data) + _ENTRY_OVERHEAD)
+        self._ends.append(self._ends[-1] + len(entry.data) + ENTRY_OVERHEAD)
         if entry.kind is EntryKind.MEMBERSHIP:
             self.membership = decode_membership(entry.data)
             self._memberships.append((entry.index, self.membership))
         elif entry.kind is EntryKind.NOOP and entry.data:
             self.term_starts.append(entry)
+
+
+def _entry_of(stored: WalEntry) -> Entry:
+    index, term, kind, data = stored
+    return Entry(LogIndex(index), Term(term), EntryKind(kind), data)

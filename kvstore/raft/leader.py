@@ -6,9 +6,13 @@ from kvstore.base.errors import NotLeader, ProtocolError
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Entry, EntryKind
+from kvstore.raft.journal import ENTRY_OVERHEAD
 from kvstore.raft.messages import HEARTBEAT_SEQUENCE, Ack, Append, Contact, Reject, encode
 from kvstore.raft.state import State
 from kvstore.raft.transfer import Transfer
+
+RetainedWanted = Callable[[MemberId, LogIndex, int], None]
+"""Gets a member, its next index and a number of bytes, again and again until they are sent."""
 
 
 class Leader:
@@ -16,7 +20,7 @@ class Leader:
 
     Flow control invariant: within a term, the bytes in flight to a member stay below the window
     plus one message. They are counted from its match index, or from where replication to it last
-    restarted.
+    restarted. Retained entries have a window of their own.
     """
 
     def __init__(self, state: State, transfer: Transfer, limits: Limits) -> None:
@@ -26,12 +30,15 @@ class Leader:
         self._message_bytes = limits.peer_frame_bytes_max
         self.is_announcement_due = False
         """Whether a follower is waiting for the commit index, which must be sent promptly."""
+        self.retained_wanted: RetainedWanted = lambda *_: None
         self._term = Term(0)
         """The term that the following fields belong to."""
         self._sequence = 0
         """Incremented for each round of sending; a `Reject` echoes it."""
         self._started_at: dict[MemberId, LogIndex] = {}
         """For each member, the index after which replication last restarted."""
+        self._read_after: dict[MemberId, LogIndex] = {}
+        """For each member, the index before the retained entries that it was sent last."""
         self._announced: dict[MemberId, LogIndex] = {}
         """The commit index last sent to each member."""
         self._rejected_at: dict[MemberId, int] = {}
@@ -71,14 +78,11 @@ class Leader:
         set and its commit index is stale. Members at the same position share the encoded message. A
         member with entries in flight also gets a heartbeat that may overtake them.
 
-        Returns the members that need a snapshot, because their next entry has been compacted.
+        Returns the members that need a snapshot, because their next entry is gone.
         """
         state, journal = self._state, self._state.journal
+        self._follow_term()
         commit, next_index, announced = state.commit_index, state.next_index, self._announced
-        if state.term != self._term:
-            self._term = state.term
-            self._started_at, self._rejected_at = {}, {}
-            announced = self._announced = {}
         if not is_heartbeat and not self.is_due(announces_commit=announces_commit):
             return []  # the common case
         first, last = journal.first_index, journal.last_index
@@ -87,7 +91,7 @@ class Leader:
         behind: list[MemberId] = []
         for member in state.reachable:
             next_to_send = next_index[member]
-            if next_to_send <= first:
+            if next_to_send <= journal.oldest_index:
                 behind.append(member)
                 continue
             is_due = is_heartbeat or (announces_commit and announced.get(member) != commit)
@@ -100,7 +104,10 @@ class Leader:
             if is_heartbeat and (base < next_to_send - 1 or state.matches[member] == last):
                 self._send_heartbeat(member)
                 is_due = state.matches[member] < last
-            while next_to_send <= last and (
+            if next_to_send <= first and base >= self._read_after.get(member, 0):
+                # Two reads in flight keep the link busy while the next one waits for the disk.
+                self.retained_wanted(member, next_to_send, self._window_bytes // 2)
+            while first < next_to_send <= last and (
                 journal.bytes_between(base, LogIndex(next_to_send - 1)) < self._window_bytes
             ):
                 if next_to_send not in encoded:
@@ -116,6 +123,31 @@ class Leader:
             announced[member] = commit
         return behind
 
+    def _follow_term(self) -> None:
+        if self._state.term != self._term:
+            self._term = self._state.term
+            self._started_at, self._rejected_at, self._read_after, self._announced = {}, {}, {}, {}
+
+    def send_retained(self, member: MemberId, entries: list[Entry]) -> None:
+        """Send entries that were read from the WAL, if they are still the member's next ones."""
+        state, since = self._state, entries[0].index
+        if (
+            not state.is_leader
+            or member not in state.reachable
+            or state.next_index[member] != since
+        ):
+            return
+        self._sequence += 1
+        start = size = 0
+        for end, entry in enumerate(entries, 1):
+            size += len(entry.data) + ENTRY_OVERHEAD
+            if end == len(entries) or size + len(entries[end].data) > self._message_bytes:
+                state.host.send(member, self._encode(entries[start].index, entries[start:end]))
+                start, size = end, 0
+        self._started_at.setdefault(member, LogIndex(since - 1))
+        self._read_after[member] = LogIndex(since - 1)
+        state.next_index[member] = LogIndex(entries[-1].index + 1)
+
     def _send_heartbeat(self, member: MemberId) -> None:
         """Send a heartbeat that does not depend on the entries in flight.
 
@@ -123,7 +155,7 @@ class Leader:
         """
         state = self._state
         match = state.matches[member]
-        term = state.journal.term_at(match)
+        term = state.journal.known_term(match)
         if term is None:
             state.send(member, Contact(state.term))
         else:
@@ -173,6 +205,7 @@ class Leader:
     def reset_inflight(self, member: MemberId) -> None:
         """Reset flow control for `member`: nothing sent so far counts as in flight."""
         self._started_at.pop(member, None)
+        self._read_after.pop(member, None)
 
     def is_due(self, *, announces_commit: bool) -> bool:
         """Whether a reachable member needs entries or, optionally, the commit index."""
@@ -188,7 +221,7 @@ class Leader:
     def _encode(self, next_to_send: LogIndex, entries: list[Entry]) -> bytes:
         # Even an empty append carries the previous index, so that a lost message is detected.
         state, previous = self._state, LogIndex(next_to_send - 1)
-        previous_term = state.journal.term_at(previous)
+        previous_term = state.journal.known_term(previous)
         assert previous_term is not None, "the member needs a snapshot"
         return encode(
             Append(state.term, state.commit_index, self._sequence, previous, previous_term, entries)

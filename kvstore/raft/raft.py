@@ -18,6 +18,7 @@ from kvstore.base.limits import Limits
 from kvstore.raft import messages as wire
 from kvstore.raft.consensus import (
     ConsensusHost,
+    Entry,
     EntryKind,
     Membership,
     ReadIndexCallback,
@@ -25,7 +26,7 @@ from kvstore.raft.consensus import (
 )
 from kvstore.raft.follower import Follower
 from kvstore.raft.journal import Applied, Journal
-from kvstore.raft.leader import Leader
+from kvstore.raft.leader import Leader, RetainedWanted
 from kvstore.raft.membership import encode_membership, problem_with_change
 from kvstore.raft.messages import ReadPing, ReadPong, ReadReply, ReadRequest
 from kvstore.raft.pre_vote import PreVotes
@@ -83,7 +84,7 @@ class Raft(State):
         """The commit index at the end of the last `advance`."""
         self._enter()
         self._library = Library(self, nonce)
-        self._follower_rules = Follower(self, self._library, self._pre_votes)
+        self._follower_rules = Follower(self, self._library, self._pre_votes, limits)
         # The first election comes early, since a new cluster has no leader to wait for. In a
         # running cluster, Pre-Vote keeps this member from disrupting the leader.
         self.election_at = self.now + timing.heartbeat_s * (1 + 4 * entropy.fraction())
@@ -354,6 +355,15 @@ class Raft(State):
         if self.is_leader:
             self._leader_rules.send(is_heartbeat=False, announces_commit=True)
 
+    def on_retained_wanted(self, read: RetainedWanted) -> None:
+        """Register who reads retained entries, and passes them to `send_retained`."""
+        self._leader_rules.retained_wanted = read
+
+    def send_retained(self, member: MemberId, entries: list[Entry]) -> None:
+        """Send entries that were read from the WAL, and are still retained."""
+        self._enter()
+        self._leader_rules.send_retained(member, entries)
+
     def slowest_match(self) -> LogIndex | None:
         """Return the lowest match index of the other members; None unless this member leads.
 
@@ -362,12 +372,12 @@ class Raft(State):
         if not self.is_leader:
             return None
         self._enter()
-        first, silent_since = self.journal.first_index, self.now - self.timing.election_s
+        oldest, silent_since = self.journal.oldest_index, self.now - self.timing.election_s
         return min(
             (
                 match
                 for member, match in self.matches.items()
-                if match >= first and self.last_contact_at.get(member, 0.0) > silent_since
+                if match >= oldest and self.last_contact_at.get(member, 0.0) > silent_since
             ),
             default=None,
         )

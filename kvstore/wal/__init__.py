@@ -15,10 +15,10 @@ Invariants:
 The package owns term, vote and the log on disk. Entries in memory belong to Raft's journal.
 
 Threads: the event loop appends records and finishes jobs; one thread runs `SyncJob`s in order; any
-other thread runs a `MaintenanceJob`.
+other thread runs a `MaintenanceJob` or a `ReadJob`.
 
 Reading order: `disk` (the interface), `record` (pure), `directory`, `segment`, `segment_reader`,
-`recovery`, `jobs`, `write_ahead_log`.
+`recovery`, `jobs`, `entry_reader`, `write_ahead_log`.
 """
 
 from kvstore.wal.disk import Disk, DiskFile, RealDisk

@@ -218,6 +218,8 @@ def _follow(
         problem = replay.apply(record)
         if problem:
             raise CorruptWal(f"{path}: offset {offset}: {problem}")
+        if record.type == RecordType.ENTRY:
+            segment.note_entry(record.log_index, offset - HEADER_BYTES)
         promised = max(promised, record.durable)
         crc = record.crc
         offset += RECORD_HEADER_BYTES + len(record.data)

@@ -24,6 +24,8 @@ HEADER_BYTES: Final = 4096
 """A whole page, so that writing records never touches the sector with the header."""
 SUFFIX: Final = ".wal"
 
+_SEEK_BYTES: Final = 256 * 1024
+
 _MAGIC: Final = b"kvst-wal"
 _LEAD: Final = Struct("<8sI")
 _HEADER: Final = Struct("<8sIIQQQQQQ")
@@ -55,6 +57,9 @@ class Segment:
     used: int = 0
     seal: Seal = field(init=False)
     file: DiskFile | None = None
+    seek_points: list[tuple[int, int]] = field(default_factory=list)
+    """The index and offset of some entries, from each of which the next ones follow in order."""
+    next_index: int = 0
 
     def __post_init__(self) -> None:
         self.seal = Seal.of(self.segment_id)
@@ -68,6 +73,15 @@ class Segment:
     def end(self) -> int:
         """Position after the last record."""
         return self.start + self.used
+
+    def note_entry(self, index: int, offset: int) -> None:
+        """Record that the entry `index` begins at `offset` after the header."""
+        points = self.seek_points
+        if index != self.next_index or offset - points[-1][1] >= _SEEK_BYTES:
+            while points and points[-1][0] >= index:  # truncated
+                points.pop()
+            points.append((index, offset))
+        self.next_index = index + 1
 
     def create(self, disk: Disk, directory: Path, blank: Path) -> None:
         """Convert `blank`, a durably zeroed file of the right size, into this segment."""

@@ -18,6 +18,7 @@ from kvstore.base.full_disk import MAKE_SPACE, is_full, translate_disk_full
 from kvstore.base.limits import KIB, Limits
 from kvstore.wal.directory import LogDirectory
 from kvstore.wal.disk import Disk
+from kvstore.wal.entry_reader import ReadJob
 from kvstore.wal.jobs import (
     BLANK_SUFFIX,
     KEPT_NAME,
@@ -85,6 +86,7 @@ class WriteAheadLog:
         self._entropy = entropy
         self._io_lock = Lock()
         self._base = NO_BASE
+        self._retained_after: int | None = None
         self._term = 0
         self._vote = 0
         self._last_index = 0
@@ -141,6 +143,8 @@ class WriteAheadLog:
         """Append the next entry; return the record's sequence number."""
         assert index == self._last_index + 1, (index, self._last_index)
         sequence = self._append(RecordType.ENTRY, kind, index, term, data)
+        segment = self._segments[-1]
+        segment.note_entry(index, segment.used - RECORD_HEADER_BYTES - len(data))
         self._last_index = index
         return sequence
 
@@ -166,6 +170,7 @@ class WriteAheadLog:
         base = WalBase(index, term, membership, generation)
         sequence = self._append_state(RecordType.RESET, base)
         self._last_index = index
+        self._retained_after = None
         lower_last_index(self._segments, 0)
         self._release_segments()
         return sequence
@@ -178,13 +183,30 @@ class WriteAheadLog:
         """Advance the base, because entries at or below `index` are durable in the keyspace.
 
         `term` and `membership` are those at `index`. Once the record is durable,
-        `begin_maintenance` removes the segments that hold only such entries.
+        `begin_maintenance` removes the segments that hold only such entries, but see `retain`.
         """
         assert self._base.index <= index <= self._last_index, (index, self._last_index)
         base = WalBase(index, term, membership, self._base.generation)
         sequence = self._append_state(RecordType.STATE, base)
         self._release_segments()
         return sequence
+
+    # --- reading
+
+    def retain(self, after: int | None) -> None:
+        """Keep the entries after this index readable, also below the base, until a restart."""
+        self._retained_after = after
+        self._release_segments()
+        self._retire_released()
+
+    def begin_read(self, since: int, upto: int, bytes_max: int) -> ReadJob:
+        """Return a job that reads the first of these entries, which are durable and committed."""
+        for segment in reversed(self._segments):
+            if segment.last_index_before < since:
+                directory, wanted = self._directory, range(since, upto + 1)
+                return ReadJob(directory.disk, directory.path, segment, wanted, bytes_max)
+            upto = min(upto, segment.last_index_before)
+        raise AssertionError(f"entry {since} was not retained")
 
     # --- syncing
 
@@ -209,8 +231,8 @@ class WriteAheadLog:
             assert self._outstanding.popleft().is_durable
         self._durable_sequence = job.sequence
         self._durable_position = job.position
-        while self._released and self._released[0][0] <= job.sequence:
-            self._retired.append(self._released.popleft()[1])
+        if self._released:
+            self._retire_released()
 
     def sync(self) -> None:
         """Make all appended records durable before returning, even if jobs are pending.
@@ -426,9 +448,15 @@ class WriteAheadLog:
 
     def _release_segments(self) -> None:
         """Queue the oldest segments that the base covers, for removal once the base is durable."""
-        segments = self._segments
-        while len(segments) > 1 and segments[1].last_index_before <= self._base.index:
+        segments, upto = self._segments, self._base.index
+        if self._retained_after is not None:
+            upto = min(upto, self._retained_after)
+        while len(segments) > 1 and segments[1].last_index_before <= upto:
             self._released.append((self._sequence, segments.pop(0)))
+
+    def _retire_released(self) -> None:
+        while self._released and self._released[0][0] <= self._durable_sequence:
+            self._retired.append(self._released.popleft()[1])
 
     # --- internals: syncing
 
@@ -509,8 +537,7 @@ class WriteAheadLog:
             disk.unlink(path)
         self._durable_position = self._segments[-1].end
         self._release_segments()
-        while self._released:
-            self._retired.append(self._released.popleft()[1])
+        self._retire_released()
 
     def _settle_segment(self, segment: Segment, recovery: Recovery) -> None:
         disk, path = self._directory.disk, self._directory.path / segment.name

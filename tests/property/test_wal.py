@@ -121,6 +121,7 @@ class LogUnderFaults(RuleBasedStateMachine):
     @rule(ahead=st.integers(-2, 5), membership=st.binary(max_size=40))
     def install(self, ahead: int, membership: bytes) -> None:
         now = self.history[-1]
+        self.retained = None
         base = WalBase(
             max(now.base.index, now.last_index + ahead),
             now.term,
@@ -145,10 +146,28 @@ class LogUnderFaults(RuleBasedStateMachine):
         index = now.base.index + dropped
         term = now.entries[dropped - 1].term if dropped else now.base.term
         base = WalBase(index, term, membership, now.base.generation)
+        if self.retained is not None:
+            self.retained += now.entries[:dropped]
         self.record(
             lambda wal: wal.release(index, term, membership),
             replace(now, base=base, entries=now.entries[dropped:]),
         )
+
+    # --- reading
+
+    @rule(is_retaining=st.booleans())
+    def retain(self, is_retaining: bool) -> None:
+        self.retained = [] if is_retaining else None
+        self.wal.retain(self.history[-1].base.index if is_retaining else None)
+
+    @invariant()
+    def durable_entries_can_be_read_back(self) -> None:
+        entries = [*(self.retained or ()), *self.history[-1].entries]
+        while entries and self.wal.durable_sequence == self.wal.sequence:
+            read = self.wal.begin_read(entries[0].log_index, entries[-1].log_index, 1000).run()
+            assert read
+            assert read == entries[: len(read)]
+            del entries[: len(read)]
 
     # --- syncing
 
@@ -272,6 +291,7 @@ class LogUnderFaults(RuleBasedStateMachine):
     def open(self) -> None:
         """Recover, retrying after each power failure."""
         self.jobs = []
+        self.retained: list[WalEntry] | None = None
         while True:
             try:
                 self.wal, recovered = WriteAheadLog.open(

@@ -1,6 +1,7 @@
 """A member's background services. `Node` builds them and drives their timers.
 
-* `housekeeping`: checkpoints, log trimming, and the removal of compacted history.
+* `housekeeping`: checkpoints, WAL segments, and the removal of compacted history.
+* `retention`: trims the log, and reads older entries from the WAL for those who are behind.
 * `snapshots`: sends the whole keyspace to a member that lags behind the log.
 * `auto_compaction`, `defragmentation`, `corruption`: etcd's features of these names.
 * `quota_keeper`: compacts early near the quota, and clears NOSPACE, where no operator does.

@@ -3,7 +3,7 @@
 A worker copies one pinned commit into the next generation. The copy then applies the newer entries
 in time slices, is checkpointed, and applies the remainder. One WAL record makes it the current
 generation: recovery finds the old keyspace before that record and the new one after it, each
-complete. The log is not trimmed meanwhile, because the copy needs its entries.
+complete. Entries that have left memory meanwhile are read from the WAL.
 """
 
 import logging
@@ -19,10 +19,10 @@ from kvstore.base.ids import LogIndex
 from kvstore.base.limits import MIB
 from kvstore.member.interfaces import Keyspaces, Worker
 from kvstore.member.maintenance.housekeeping import Housekeeping
+from kvstore.member.maintenance.retention import Retention
 from kvstore.member.maintenance.snapshots import Snapshots
 from kvstore.member.member import Member
-from kvstore.raft.consensus import EntryKind
-from kvstore.raft.journal import Journal
+from kvstore.raft.consensus import Entry, EntryKind
 from kvstore.raft.membership import decode_membership
 
 logger = logging.getLogger(__name__)
@@ -46,6 +46,12 @@ class Superseded(Unavailable):
     message = "etcdserver: defragmentation was given up: a snapshot is being received"
 
 
+class Outrun(Unavailable):
+    """The WAL has reached its limit, and dropped entries that the copy lacks."""
+
+    message = "etcdserver: defragmentation was given up: too much was written meanwhile"
+
+
 def is_fragmented(size_bytes: int, live_bytes: int, free_bytes_min: int) -> bool:
     """Whether an automatic defragmentation would free enough, for good, to be worth a copy."""
     return size_bytes - live_bytes >= max(free_bytes_min, _FREE_PER_LIVE_BYTE * live_bytes)
@@ -58,14 +64,15 @@ class Defragmentation:
         self,
         member: Member,
         keyspaces: Keyspaces,
-        journal: Journal,
+        retention: Retention,
         snapshots: Snapshots,
         housekeeping: Housekeeping,
         copy_worker: Worker,
     ) -> None:
         self._member = member
         self._keyspaces = keyspaces
-        self._journal = journal
+        self._journal = member.consensus.journal
+        self._retention = retention
         self._snapshots = snapshots
         self._housekeeping = housekeeping
         self._copier = copy_worker
@@ -126,7 +133,7 @@ class Defragmentation:
         self._former_bytes = backend.size_bytes
         self._durable_index = LogIndex(0)
         self._is_canceled = False
-        self._housekeeping.holds_log = True
+        self._retention.copy_index = self._journal.first_index
         logger.info(
             "starting to defragment",
             extra={"bytes": self._former_bytes, "in use": backend.live_bytes},
@@ -161,38 +168,49 @@ class Defragmentation:
             self._end(SpaceExceeded("the disk has no space for writes beside a copy"), copy.backend)
             return
         try:
-            is_caught_up = self._apply_slice(copy)
+            self._apply_slice(copy)
         except StorageFull as problem:
             self._end(SpaceExceeded(str(problem)), copy.backend)
             return
-        if not is_caught_up or member.is_applying:
-            member.scheduler.later(_PAUSE_S, self._catch_up_guarded)
-        elif self._durable_index:
-            self._switch(copy)
-        else:
+        self._retention.copy_index = copy.applied.index
+        self._continue(copy)
+
+    def _continue(self, copy: StateMachine) -> None:
+        member, journal, index = self._member, self._journal, copy.applied.index
+        if self._applying is not None:
+            member.scheduler.later(_PAUSE_S, self._catch_up)
+        elif index < journal.oldest_index:
+            self._end(Outrun(), copy.backend)
+        elif index < journal.first_index:
+            self._retention.read(LogIndex(index + 1), _ENTRIES_BYTES, partial(self._read, copy))
+        elif member.is_applying:
+            member.scheduler.later(_PAUSE_S, self._catch_up)
+        elif self._durable_index < journal.first_index:  # a start could not replay from there
             self._make_durable(copy)
+        else:
+            self._switch(copy)
 
-    def _catch_up_guarded(self) -> None:
-        try:
-            self._catch_up()
-        except Exception as failure:  # any error stops the member
-            self._member.stop(failure)
+    def _read(self, copy: StateMachine, entries: list[Entry]) -> None:
+        if entries:
+            self._applying = self._apply_steps(copy, entries)
+        self._catch_up()
 
-    def _apply_slice(self, copy: StateMachine) -> bool:
-        """Apply entries to the copy for one time slice; return whether it has caught up."""
-        deadline = self._member.clock.monotonic() + _SLICE_S
-        while copy.applied.index < self._member.machine.applied.index:
-            if self._applying is None:
-                self._applying = self._apply_steps(copy)
-            for _ in self._applying:
-                if self._member.clock.monotonic() >= deadline:
-                    return False
+    def _apply_slice(self, copy: StateMachine) -> None:
+        """Apply entries to the copy for one time slice, or until none is left in memory."""
+        member, journal = self._member, self._journal
+        deadline = member.clock.monotonic() + _SLICE_S
+        while True:
+            for _ in self._applying or ():
+                if member.clock.monotonic() >= deadline:
+                    return
             self._applying = None
-        return self._applying is None
+            index, upto = copy.applied.index, member.machine.applied.index
+            if not journal.first_index <= index < upto:
+                return
+            entries = journal.batch(LogIndex(index + 1), _ENTRIES_BYTES, upto=upto)
+            self._applying = self._apply_steps(copy, entries)
 
-    def _apply_steps(self, copy: StateMachine) -> Iterator[None]:
-        since, upto = LogIndex(copy.applied.index + 1), self._member.machine.applied.index
-        entries = self._journal.batch(since, _ENTRIES_BYTES, upto=upto)
+    def _apply_steps(self, copy: StateMachine, entries: list[Entry]) -> Iterator[None]:
         size = sum(len(entry.data) for entry in entries)
         commands = [entry.data for entry in entries if entry.kind is EntryKind.COMMAND]
         apply_txn = copy.begin_apply(
@@ -218,7 +236,7 @@ class Defragmentation:
     # --- the switch
 
     def _make_durable(self, copy: StateMachine) -> None:
-        index = copy.applied.index
+        index = self._retention.copy_checkpoint = copy.applied.index
         checkpoint = copy.backend.begin_checkpoint()
 
         def finished(result: object) -> None:
@@ -230,7 +248,7 @@ class Defragmentation:
                 return
             checkpoint.finish()
             self._durable_index = index
-            self._catch_up_guarded()
+            self._catch_up()
 
         # Not on the disk worker, which a checkpoint of the current keyspace may occupy for seconds.
         self._copier.submit(checkpoint.make_durable, finished)
@@ -270,7 +288,7 @@ class Defragmentation:
         self._generation = 0
         self._copy = None
         self._applying = None
-        self._housekeeping.holds_log = False
+        self._retention.copy_index = self._retention.copy_checkpoint = None
         waiting, self._waiting = self._waiting, []
         for done in waiting:
             done(error)

@@ -1,4 +1,4 @@
-"""Routine storage maintenance: checkpoints, log trimming, and removal of compacted history.
+"""Routine storage maintenance: checkpoints, WAL segments, and removal of compacted history.
 
 Blocking work runs on the disk worker, and no step holds the event loop longer than a time slice.
 """
@@ -10,6 +10,7 @@ from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import KIB, MIB
 from kvstore.member.interfaces import Worker
+from kvstore.member.maintenance.retention import Retention
 from kvstore.member.member import Member
 from kvstore.mvcc import Removal
 from kvstore.raft.journal import Journal
@@ -46,10 +47,8 @@ class Housekeeping:
         wal: WriteAheadLog,
         journal: Journal,
         disk_worker: Worker,
-        *,
-        sent_index: Callable[[], LogIndex | None],
+        retention: Retention,
     ) -> None:
-        """`sent_index` returns the lowest index of a snapshot in flight: later entries stay."""
         self._member = member
         self._wal = wal
         self._journal = journal
@@ -71,17 +70,12 @@ class Housekeeping:
         self._wal_job_not_before = 0.0
         self._release_not_before = self._checkpointed_at + _RELEASE_INTERVAL_S
         self._commit_at = self._checkpointed_at + _COMMIT_INTERVAL_S
-        self._is_trim_due = False
         self._removal: Removal | None = None
         self._slice_due_at: float | None = None
         """When the next slice of the removal should run; None if none is scheduled."""
         self._removing_since: float | None = None
         self._waiting_for_removal: list[Callable[[], None]] = []
-        self.holds_log = False
-        """Whether trimming is suspended, because a defragmentation needs the log."""
-        self.backup_index: LogIndex | None = None
-        """A continuous backup may need the entries after this one. It counts as a slow peer."""
-        self._sent_index = sent_index
+        self._retention = retention
         member.register(on_applied=self._schedule_removal)
         self._schedule_removal()
 
@@ -105,8 +99,8 @@ class Housekeeping:
         self._notify_checkpointed()
         if self._checkpoint_is_due():
             self._begin_checkpoint()
-        if self._is_trim_due:
-            self._trim()
+        if self._retention.is_trim_due:
+            self._retention.trim(self._checkpointed_index)
         now = self._member.clock.monotonic()
         # Under a long-lived reader, the pages that each commit replaces cannot be reused.
         if now >= self._commit_at and not self._member.keyspace.readers:
@@ -185,7 +179,7 @@ class Housekeeping:
             self._is_disk_full = False
             if self._member.machine is machine and machine.backend is backend:
                 self._checkpointed_index = index
-                self._trim()
+                self._retention.trim(index)
                 self._notify_checkpointed()
 
         self._disk.submit(checkpoint.make_durable, finish)
@@ -194,38 +188,6 @@ class Housekeeping:
         waiting = self._waiting_for_checkpoint
         while waiting and waiting[0][0] <= self._checkpointed_index:
             waiting.pop(0)[1]()
-
-    def _trim(self) -> None:
-        """Drop the log entries that the checkpoint covers, except those that peers may need.
-
-        A responsive peer needs the entries that it lacks, or will lack after a snapshot in flight.
-        For other peers a fixed tail is kept. The limits on the log's size, on disk and in memory,
-        override both (docs/internals/storage.md).
-        """
-        if self.holds_log:
-            return
-        limits, journal = self._limits, self._journal
-        first, upto = journal.first_index, self._checkpointed_index
-        files_max = min(limits.wal_retained_bytes_max, 2 * limits.quota_bytes)
-        is_due = (
-            journal.is_alone
-            or upto - first >= limits.snapshot_entries
-            or journal.bytes_between(first, upto) > limits.retained_bytes
-            or self._wal.retained_bytes > files_max
-        )
-        if not is_due:
-            return
-        needed = (self._member.consensus.slowest_match(), self._sent_index(), self.backup_index)
-        slowest = min((index for index in needed if index is not None), default=None)
-        self._is_trim_due = False
-        point = journal.tail_start(upto, limits)
-        if slowest is not None and slowest < point:
-            self._is_trim_due = True  # retry until it catches up or stops responding
-            bound = journal.trim_point(upto, entries_max=upto, bytes_max=limits.journal_bytes_max)
-            point = max(slowest, bound)
-        point = max(point, min(LogIndex(self._wal.index_to_retain(files_max)), upto))
-        if point > first:
-            self._member.consensus.compact(point)
 
     def _finish_wal_job(self, job: MaintenanceJob, result: object) -> None:
         if isinstance(result, StorageFull):

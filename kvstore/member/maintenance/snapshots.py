@@ -33,6 +33,7 @@ from kvstore.base.errors import ProtocolError, StorageFull
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.member.interfaces import Keyspaces, Worker
 from kvstore.member.maintenance.housekeeping import Housekeeping
+from kvstore.member.maintenance.retention import Retention
 from kvstore.member.member import Member
 from kvstore.raft.membership import decode_membership
 from kvstore.transport.session import Channel
@@ -49,7 +50,7 @@ _BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.5, 30.0
 _FRAME_OVERHEAD_BYTES = 64
 _SILENCE_MAX_S = 30.0
 _SETTLING_S = 3.0
-"""A member that still lags this long after acknowledging a whole snapshot is sent another."""
+"""A member that still lags this long after its last acknowledgment is sent another snapshot."""
 _RETRY_S = 0.05
 _FORMER_KEYSPACE_S = 60.0
 """The minimum time that a replaced keyspace stays open for reads that still use it."""
@@ -103,6 +104,7 @@ class Snapshots:
         housekeeping: Housekeeping,
         disk_worker: Worker,
         *,
+        retention: Retention,
         before_receiving: Callable[[], None],
         installed: Callable[[], None],
     ) -> None:
@@ -111,6 +113,7 @@ class Snapshots:
         self._keyspaces = keyspaces
         self._generation = self._last_generation = generation
         self._housekeeping = housekeeping
+        self._retention = retention
         self._disk = disk_worker
         self._outgoing: dict[MemberId, _Outgoing] = {}
         self._backoffs: dict[MemberId, _Backoff] = {}
@@ -159,11 +162,9 @@ class Snapshots:
             if not has_link or self._member.consensus.match_index(to) >= backoff.failed.index:
                 del self._backoffs[to]
         incoming = self._incoming
-        if (
-            incoming is not None
-            and not incoming.is_finishing
-            and now - incoming.last_message_at > _SILENCE_MAX_S
-        ):
+        if incoming is not None and incoming.is_finishing:
+            self._acknowledge(incoming)  # a long sync must not look like a lost snapshot
+        elif incoming is not None and now - incoming.last_message_at > _SILENCE_MAX_S:
             self._drop_incoming("the sender timed out")
 
     def close(self) -> None:
@@ -180,7 +181,7 @@ class Snapshots:
         self._member.scheduler.soon(partial(self._begin_sending, to))
 
     def _begin_sending(self, to: MemberId) -> None:
-        if not self._member.links.is_linked(to) or self._is_in_flight(to):
+        if not self._is_known_to_lag(to) or self._is_in_flight(to):
             return
         if to in self._backoffs and self._member.clock.monotonic() < self._backoffs[to].until:
             return
@@ -203,16 +204,20 @@ class Snapshots:
             self._member.cluster.linked_since.get(to),
             last_message_at=self._member.clock.monotonic(),
         )
+        self._retention.hold(to, head.index)
         self._member.metrics.snapshots_sent.begin(to, outgoing.last_message_at)
         logger.info("sending a snapshot", extra={"to": f"{to:x}", "index": head.index})
         self._send_chunks(to, outgoing)
 
-    def lowest_sent_index(self) -> LogIndex | None:
-        """Return the lowest index of the snapshots that their receivers have not yet reached."""
-        match_index = self._member.consensus.match_index
-        return min(
-            (sent.index for to, sent in self._outgoing.items() if match_index(to) < sent.index),
-            default=None,
+    def _is_known_to_lag(self, to: MemberId) -> bool:
+        """Whether `to` has shown on this link that it lags. It may have fetched a keyspace."""
+        consensus = self._member.consensus
+        linked_since = self._member.cluster.linked_since.get(to)
+        return (
+            linked_since is not None
+            and to in consensus.reachable
+            and consensus.last_contact_at[to] > linked_since
+            and consensus.next_index[to] <= consensus.journal.oldest_index
         )
 
     def _is_in_flight(self, to: MemberId) -> bool:
@@ -269,7 +274,10 @@ class Snapshots:
         self._backoffs[to] = _Backoff(failed, pause_s, self._member.clock.monotonic() + pause_s)
 
     def _end_outgoing(self, to: MemberId) -> None:
-        self._close(self._outgoing.pop(to))
+        outgoing = self._outgoing.pop(to)
+        if not outgoing.is_all_sent:
+            self._retention.release(to)
+        self._close(outgoing)
         now = self._member.clock.monotonic()
         self._member.metrics.snapshots_sent.end(to, now, has_arrived=False)
 
@@ -294,6 +302,7 @@ class Snapshots:
             outgoing = self._outgoing.get(sender)
             if outgoing is not None and outgoing.stream == stream:
                 self._end_outgoing(sender)
+                self._retention.release(sender)
                 if kind == _NO_SPACE:
                     self._back_off(sender, outgoing)
         else:
@@ -328,10 +337,13 @@ class Snapshots:
             return
         incoming.next_number += 1
         incoming.last_message_at = self._member.clock.monotonic()
-        ack = _NUMBERED.pack(_ACK, stream, number)
-        self._member.links.send(sender, Channel.SNAPSHOT, ack)
+        self._acknowledge(incoming)
         if incoming.builder.is_complete:
             self._make_durable(incoming)
+
+    def _acknowledge(self, incoming: _Incoming) -> None:
+        ack = _NUMBERED.pack(_ACK, incoming.stream, incoming.next_number - 1)
+        self._member.links.send(incoming.sender, Channel.SNAPSHOT, ack)
 
     def _begin(self, sender: MemberId, stream: int) -> _Incoming:
         config = self._member.config

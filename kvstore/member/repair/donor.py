@@ -18,6 +18,7 @@ from kvstore.base.errors import CorruptWal, DamagedDataDirectory, MemberFailed, 
 from kvstore.base.ids import ClusterId, LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.member.cluster import stored_membership
+from kvstore.member.maintenance.retention import Retention
 from kvstore.member.member import Member
 from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response, Verdict
 from kvstore.member.repair.place import Label, is_foreign, registered_label
@@ -61,9 +62,10 @@ class Transfers:
         """The members that are fetching the keyspace, or are restarting with it."""
         return list(self._running)
 
-    def lowest_index(self) -> LogIndex | None:
-        """Return the index after which the recipients will need the log."""
-        return min((transfer.index for transfer in self._running.values()), default=None)
+    def index_for(self, recipient: MemberId) -> LogIndex | None:
+        """Return the index after which `recipient` will need the log; None without a transfer."""
+        transfer = self._running.get(recipient)
+        return None if transfer is None else transfer.index
 
     def next_chunk(self, request: Request, term: Term) -> Chunk:
         """Return the chunk that the request names; one without data if that is out of order."""
@@ -99,7 +101,8 @@ class Transfers:
 class Donor:
     """A running member as a donor. `Responder` checks who asks."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: Member, retention: Retention) -> None:
+        self._retention = retention
         self._member = member
         self._asked_at: dict[MemberId, float] = {}
         self.transfers = Transfers(
@@ -129,7 +132,10 @@ class Donor:
     def next_chunk(self, request: Request) -> Chunk:
         """Return the chunk that the request names."""
         self._asked_at[request.old] = self._member.clock.monotonic()
-        return self.transfers.next_chunk(request, self._member.consensus.term)
+        chunk = self.transfers.next_chunk(request, self._member.consensus.term)
+        if (index := self.transfers.index_for(request.old)) is not None:
+            self._retention.hold(request.old, index)
+        return chunk
 
     def tick(self) -> None:
         """End the transfers whose recipients are back, or gone."""

@@ -15,6 +15,7 @@ from kvstore.base.ids import MemberId
 from kvstore.base.urls import url
 from kvstore.member.changes import Change, ChangeKind
 from kvstore.member.failures import run_or_stop
+from kvstore.member.maintenance.retention import Retention
 from kvstore.member.member import Member
 from kvstore.member.reconfiguration import Reconfiguration
 from kvstore.member.repair.donor import Donor
@@ -33,11 +34,13 @@ _WAITING_SHOWN_S: Final = 30.0
 class Responder:
     """One running member's part in the repair of others."""
 
-    def __init__(self, member: Member, reconfiguration: Reconfiguration) -> None:
+    def __init__(
+        self, member: Member, reconfiguration: Reconfiguration, retention: Retention
+    ) -> None:
         self._member = member
         self._reconfiguration = reconfiguration
         self._asked_at: dict[MemberId, float] = {}
-        self.donor = Donor(member)
+        self.donor = Donor(member, retention)
 
     def serve(self, data: bytes, is_trusted: bool, respond: Callable[[bytes], None]) -> None:  # noqa: FBT001
         """Respond to a request. `is_trusted`: it came with a certificate, or TLS is not in use.

@@ -117,4 +117,5 @@ def _limits(rng: Random) -> Limits:
         catch_up_revisions_max=rng.choice((1, 10, 1000)),
         watch_unsent_bytes_max=(unsent := rng.choice((300, 4 * MIB))),
         watch_response_bytes_max=unsent // 4,
+        journal_bytes_max=8 * unsent,
     )

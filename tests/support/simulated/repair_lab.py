@@ -1,16 +1,20 @@
 """A simulated cluster whose members repair themselves, for directed tests."""
 
 from collections.abc import Callable
+from dataclasses import replace
 
+from kvstore.base.errors import KeyspaceDamaged
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
-from kvstore.member.repair.messages import Request, Response
+from kvstore.member.repair.messages import Chunk, Request, Response
 from kvstore.raft.consensus import Membership
 from kvstore.simulation.fakes.host import SimKeyspaces
-from kvstore.simulation.machine import Machine
+from kvstore.simulation.machine import CLUSTER, Machine
 from tests.simulation.members.addresses import address_of
 from tests.simulation.members.hosts import Host, Site
 from tests.support.simulated.member_lab import MemberLab
+
+DAMAGE = KeyspaceDamaged()
 
 
 class RepairLab(MemberLab):
@@ -59,3 +63,27 @@ class RepairLab(MemberLab):
         assert len(membership.voters) == voters
         assert self.value(self.site.hosts[member], b"k") == b"v"
         return self.site.hosts[member]
+
+
+def damaged_follower(lab):
+    """Return a stopped follower, its log, and the request that it would send."""
+    host = lab.stopped_follower()
+    lab.elapse(0.01)
+    log = host._storage().intact_log(DAMAGE)
+    request = Request(
+        cluster_id=CLUSTER,
+        peer_urls=host.urls,
+        old=host.id,
+        birth=host.birth,
+        cause="test",
+        dialed_as=host.id,
+    )
+    return host, log, replace(request, base_index=log.base_index, base_term=log.base_term)
+
+
+def chunk_from(lab, donor, request, *, is_trusted=True):
+    responses = []
+    donor.node.repairs.serve(request.encode(), is_trusted, responses.append)
+    while not responses:
+        lab.elapse(0.001)
+    return Chunk.decode(responses[0])

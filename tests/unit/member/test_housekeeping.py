@@ -77,17 +77,17 @@ def test_the_log_is_kept_for_responsive_members_only() -> None:
     follower.hold_disk(4.0)  # it responds, but acknowledges nothing new
     put_many(lab, leader)
     lab.elapse(2.0)
-    assert first_index(leader) < leader.node.member.machine.applied.index - PUTS // 2
+    assert leader.journal.oldest_index < leader.node.member.machine.applied.index - PUTS // 2
     lab.elapse(4.0)
     lab.put(leader, b"k", b"v")
     lab.elapse(1.0)
-    assert first_index(leader) > PUTS
+    assert leader.journal.oldest_index > PUTS
     assert lab.oracle.counts["snapshot installed"] == 0
     lab.isolate(follower)
     before = first_index(leader)
     put_many(lab, leader)
     lab.elapse(2.0)
-    assert first_index(leader) > before + PUTS // 2
+    assert leader.journal.oldest_index > before + PUTS // 2
 
 
 @pytest.mark.slow

@@ -9,19 +9,18 @@ import pytest
 from kvstore.apply import meta
 from kvstore.apply.snapshot import CorruptSnapshot
 from kvstore.base.cluster_version import NEWEST_VERSION
-from kvstore.base.errors import BirthRefused, CorruptWal, KeyspaceDamaged, LogBehindKeyspace
+from kvstore.base.errors import BirthRefused, CorruptWal, LogBehindKeyspace
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.base.limits import Limits
 from kvstore.member.repair.donor import WaitingDonor
-from kvstore.member.repair.messages import Chunk, Request, Response
+from kvstore.member.repair.messages import Chunk, Response
 from kvstore.member.repair.recipient import Recipient
 from kvstore.raft.journal import Journal
 from kvstore.server.lifecycle.requester import Fetch, Requester, Store
 from kvstore.simulation.fakes.host import PowerCut
 from kvstore.simulation.fakes.simulator import SeededEntropy
-from kvstore.simulation.machine import CLUSTER
 from kvstore.wire.pb import rpc_pb2
-from tests.support.simulated.repair_lab import RepairLab
+from tests.support.simulated.repair_lab import DAMAGE, RepairLab, chunk_from, damaged_follower
 
 SHORT_LOG = Limits(
     wal_segment_bytes=16 * 1024,
@@ -30,34 +29,11 @@ SHORT_LOG = Limits(
     retained_entries=1,
     snapshot_entries=2,
 )
-DAMAGE = KeyspaceDamaged()
 
 
-def damaged_follower(lab):
-    """Return a stopped follower, its log, and the request that it would send."""
-    host = lab.stopped_follower()
-    lab.elapse(0.01)
-    log = host._storage().intact_log(DAMAGE)
-    request = Request(
-        cluster_id=CLUSTER,
-        peer_urls=host.urls,
-        old=host.id,
-        birth=host.birth,
-        cause="test",
-        dialed_as=host.id,
-    )
-    return host, log, replace(request, base_index=log.base_index, base_term=log.base_term)
-
-
-def chunk_from(donor, request, *, is_trusted=True):
-    responses = []
-    donor.node.repairs.serve(request.encode(), is_trusted, responses.append)
-    return Chunk.decode(responses[0])
-
-
-def fetch(host, log, request, donor):
+def fetch(lab, host, log, request, donor):
     recipient = Recipient(host._storage(), log, request)
-    while not recipient.add(chunk_from(donor, recipient.request)):
+    while not recipient.add(chunk_from(lab, donor, recipient.request)):
         pass
 
 
@@ -180,7 +156,7 @@ def test_a_keyspace_from_before_the_start_of_the_log_is_neither_offered_nor_take
     beyond = LogIndex(donor.journal.last_index + 1)
     assert not lab.send(donor, replace(request, base_index=beyond)).donor
     with pytest.raises(CorruptSnapshot, match="start of the log"):
-        fetch(host, log._replace(base_index=beyond), request, donor)
+        fetch(lab, host, log._replace(base_index=beyond), request, donor)
 
 
 def test_the_log_the_term_and_the_vote_are_kept():
@@ -191,7 +167,7 @@ def test_the_log_the_term_and_the_vote_are_kept():
     host, log, request = damaged_follower(lab)
     before = stored_journal(host)
     assert lagging.node.member.machine.applied.index < before.last_index
-    fetch(host, log, request, lagging)
+    fetch(lab, host, log, request, lagging)
     after = stored_journal(host)
     assert (after.last_index, after.term) == (before.last_index, before.term)
     assert after.vote == before.vote == leader.id
@@ -205,7 +181,7 @@ def test_a_keyspace_beyond_the_log_brings_the_term_of_its_donor():
     lab.elapse(3.0)
     leader = lab.leader()
     lab.put(leader, b"later", b"v")
-    fetch(host, log, request, leader)
+    fetch(lab, host, log, request, leader)
     journal = stored_journal(host)
     assert journal.first_index == leader.node.member.machine.applied.index
     assert journal.term == leader.journal.term > deposed.journal.term
@@ -217,7 +193,7 @@ def test_a_member_serves_nobody_from_a_keyspace_that_is_older_than_its_own_was()
     lab.isolate(lagging)
     lab.put(leader, b"k", b"newer")
     host, log, request = damaged_follower(lab)
-    fetch(host, log, request, lagging)
+    fetch(lab, host, log, request, lagging)
     lab.isolate(host)
     host.start()
     read = rpc_pb2.RangeRequest(key=b"k", serializable=True)
@@ -234,7 +210,7 @@ def test_a_power_cut_during_the_switch_leaves_the_old_keyspace_or_the_new_one(op
     lab.put(lab.leader(), b"later", b"v")
     host._disk.fault, host._start_cut_after = host._fault, operations
     with pytest.raises(PowerCut):
-        fetch(host, log, request, lab.leader())
+        fetch(lab, host, log, request, lab.leader())
     host._disk.crash(SeededEntropy(Random(operations)))
     host.keyspaces.crash()
     host.start()
@@ -248,15 +224,17 @@ def test_the_keyspace_goes_only_to_its_own_member_with_a_certificate():
     host, _, request = damaged_follower(lab)
     donor, first = lab.leader(), replace(request, stream=1)
     assert not lab.send(donor, request, is_trusted=False).donor
-    assert not chunk_from(donor, first, is_trusted=False).data
-    assert not chunk_from(donor, replace(first, birth=host.birth + 1)).data
-    assert not chunk_from(donor, replace(first, base_term=request.base_term + 1)).data
-    assert not chunk_from(donor, replace(first, old=MemberId(99))).data
-    assert not chunk_from(donor, replace(first, dialed_as=MemberId(0))).data, "a copy of its disk"
-    assert chunk_from(donor, first).data
+    assert not chunk_from(lab, donor, first, is_trusted=False).data
+    assert not chunk_from(lab, donor, replace(first, birth=host.birth + 1)).data
+    assert not chunk_from(lab, donor, replace(first, base_term=request.base_term + 1)).data
+    assert not chunk_from(lab, donor, replace(first, old=MemberId(99))).data
+    assert not chunk_from(lab, donor, replace(first, dialed_as=MemberId(0))).data, (
+        "a copy of its disk"
+    )
+    assert chunk_from(lab, donor, first).data
     host.start()
     lab.elapse(1.0)
-    assert not chunk_from(donor, first).data, "a duplicate of a connected member"
+    assert not chunk_from(lab, donor, first).data, "a duplicate of a connected member"
 
 
 def test_a_transfer_holds_one_reader_and_ends_when_it_is_abandoned():
@@ -264,9 +242,9 @@ def test_a_transfer_holds_one_reader_and_ends_when_it_is_abandoned():
     host, _, request = damaged_follower(lab)
     donor = lab.leader()
     for stream in (1, 2, 3):
-        assert chunk_from(donor, replace(request, stream=stream)).data
-    assert not chunk_from(donor, replace(request, stream=2, chunk=1)).data
-    assert not chunk_from(donor, replace(request, stream=3, chunk=2)).data
+        assert chunk_from(lab, donor, replace(request, stream=stream)).data
+    assert not chunk_from(lab, donor, replace(request, stream=2, chunk=1)).data
+    assert not chunk_from(lab, donor, replace(request, stream=3, chunk=2)).data
     assert donor.node.member.keyspace.readers == 1
     assert donor.node.repairs.states() == {host.id: "catching_up"}
     lab.elapse(31.0)
@@ -344,11 +322,11 @@ def test_a_transfer_that_its_donor_ends_can_be_repeated():
     lab = RepairLab(limits=SHORT_LOG)
     host, log, request = damaged_follower(lab)
     recipient = Recipient(host._storage(), log, request)
-    first = chunk_from(lab.leader(), recipient.request)
+    first = chunk_from(lab, lab.leader(), recipient.request)
     recipient.add(first)
     with pytest.raises(CorruptSnapshot, match="the peer has ended the transfer"):
         recipient.add(Chunk(first.term, b""))
     recipient.discard()
-    fetch(host, log, request, lab.leader())
+    fetch(lab, host, log, request, lab.leader())
     host.start()
     check_whole(lab, k=b"v")

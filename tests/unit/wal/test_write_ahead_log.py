@@ -418,3 +418,18 @@ def test_a_log_on_the_real_disk_can_be_reopened(place: tuple[Disk, Path]) -> Non
     wal.close()
     assert recovered.base == WalBase(50, 1, b"m", 0)
     assert indexes(recovered) == list(range(51, 151))
+
+
+def test_entries_are_read_back_from_any_index_of_a_segment_with_truncations() -> None:
+    bench = Bench(limits=Limits(wal_segment_bytes=2 << 20))
+    wal, _ = bench.open()
+    append(wal, 1, 20, size=50_000)
+    wal.append_truncation(9)
+    wal.append_hard_state(2, 1)
+    append(wal, 9, 20, size=40_000)
+    wal.sync()
+    reopened, recovered = bench.open()
+    for log in (wal, reopened):
+        for since in range(1, 29):
+            assert log.begin_read(since, 28, 1).run() == [recovered.entries[since - 1]]
+        assert log.begin_read(2, 27, 2 << 20).run() == recovered.entries[1:27]
