@@ -47,6 +47,8 @@ class Availability:
             fault
         )
         keyspaces = {voter.id: voter.node.member.machine for voter in voters if voter is not victim}
+        # Taken now, because the next leader may raise the version.
+        is_bound = {at: each.cluster_version >= BOUND_BATCHES for at, each in keyspaces.items()}
         step_s = profile.delay_s[1] + profile.disk_s[1] + profile.iteration_s
         bound_s = self._detection_s(fault) + _STEPS_MAX * step_s + 2 * profile.client_delay_s[1]
 
@@ -61,7 +63,7 @@ class Availability:
             before = keyspaces[MemberId(operation.member)]
             after = cluster.machines[MemberId(operation.member)].node.member.machine
             # A snapshot hides outcomes, and so does a leader that may ignore a batch's term.
-            may_be_unknown = after is not before or before.cluster_version < BOUND_BATCHES
+            may_be_unknown = after is not before or not is_bound[MemberId(operation.member)]
             # Some profiles allow only three unapplied entries.
             excuses = (TooManyRequests.message, *(_UNKNOWN if may_be_unknown else ()))
             if operation.fate is not Fate.OK and operation.why not in excuses:
