@@ -337,7 +337,10 @@ class Member(ConsensusHost):
             for index, payload in enumerate(payloads):  # some may fit on their own
                 done_one = partial(_offset_done, done, index)
                 own = None if addresses is None else [addresses[index]]
-                self.propose_each(kind, [payload], done_one, leader_only=leader_only, addresses=own)
+                pays = None if payer is None else partial(_offset_payer, payer, index)
+                self.propose_each(
+                    kind, [payload], done_one, leader_only=leader_only, addresses=own, payer=pays
+                )
             return
         if not self._syncer.is_under_way or not self.consensus.is_leader:
             self.schedule_iteration()  # otherwise the completed sync starts one
@@ -630,3 +633,7 @@ class Member(ConsensusHost):
 
 def _offset_done(done: DoneEach, offset: int, first: int, outcomes: Sequence[Outcome]) -> None:
     done(offset + first, outcomes)
+
+
+def _offset_payer(payer: Payer, offset: int, first: int, seconds: list[float]) -> None:
+    payer(offset + first, seconds)

@@ -1,5 +1,6 @@
 import pytest
 
+from kvstore.apply.command import OperationKind
 from kvstore.base.errors import SpaceExceeded
 from kvstore.base.limits import Limits
 from kvstore.simulation.fakes.host import SimBackend
@@ -204,3 +205,25 @@ def test_a_lease_that_cannot_expire_for_lack_of_space_is_logged_and_expires_late
     alone.free_disk()
     lab.elapse(4.0)
     assert lab.value(alone, b"k") is None
+
+
+def test_requests_that_fit_only_by_themselves_are_still_charged(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    lab = MemberLab(1)
+    member = lab.leader().node.member
+    monkeypatch.setattr(SimBackend, "spare_bytes", 1)
+    monkeypatch.setattr(SimBackend, "has_space", lambda _, size, *_args, **_options: size < 5000)
+    lab.elapse(1.0)
+    puts = [rpc_pb2.PutRequest(key=b"k", value=bytes(size)) for size in (1, 9000, 1)]
+    charged: set[int] = set()
+
+    member.propose_each(
+        OperationKind.PUT,
+        [put.SerializeToString() for put in puts],
+        lambda *_: None,
+        payer=lambda position, _: charged.add(position),
+    )
+    lab.elapse(1.0)
+
+    assert charged == {0, 2}
