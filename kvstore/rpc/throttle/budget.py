@@ -139,10 +139,16 @@ class Budget:
         Raises:
             RateLimited: the user's waiting requests take too much.
         """
-        # A stream that has closed leaves its waiter behind.
-        if self._held_bytes + len(self._overdue) * HELD_OVERHEAD_BYTES >= HELD_BYTES_MAX:
+        if self._is_full():
             raise RateLimited
         self._held_bytes += size_bytes + HELD_OVERHEAD_BYTES
+
+    def make_room(self) -> None:
+        """Let the oldest waiters proceed, free of charge, until `hold` refuses nothing."""
+        while self._is_full():
+            waiter = self._pop()
+            run_step(waiter.proceed, waiter.failed)
+            self._requests.tokens = max(self._requests.tokens, 0.0)
 
     def drop(self, size_bytes: int) -> None:
         """Undo `hold`."""
@@ -157,6 +163,10 @@ class Budget:
         """Fail everything that waits."""
         while self.has_waiters:
             self._pop().failed(error)
+
+    def _is_full(self) -> bool:
+        # A stream that has closed leaves its waiter behind.
+        return self._held_bytes + len(self._overdue) * HELD_OVERHEAD_BYTES >= HELD_BYTES_MAX
 
     def _refill(self) -> None:
         now = self._monotonic()

@@ -148,13 +148,16 @@ class Throttle:
                 accounting.count_refused(user, call.origin)
             fail_call(call, error)
 
+        is_release = queue is self._releases.get(user)
+        if is_release:
+            queue.make_room()
         try:
             queue.hold(size_bytes)
         except RateLimited:
             accounting.count_refused(user, call.origin)
             raise
         accounting.count_slowed(user, call.origin)
-        queue.wait(Waiter(proceed, failed, is_patient=queue is self._releases.get(user)))
+        queue.wait(Waiter(proceed, failed, is_patient=is_release))
 
     def _serve(
         self, budget: Budget, path: str, handle: Handler, call: UnaryCall, raw: bytes

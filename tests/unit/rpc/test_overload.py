@@ -13,7 +13,7 @@ from kvstore.rpc.step_queue import QUEUED_MAX
 from kvstore.rpc.throttle.budget import HELD_BYTES_MAX
 from kvstore.wire.meters import Meter
 from kvstore.wire.origin import Origin
-from kvstore.wire.pb import rate_limits_pb2, rpc_pb2, versions_pb2
+from kvstore.wire.pb import rate_limits_pb2, rpc_pb2, v3lock_pb2, versions_pb2
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
 from tests.support.simulated.member_lab import MemberLab
@@ -175,6 +175,19 @@ def test_a_stream_that_holds_too_much_is_refused_and_frees_it_like_one_that_clos
     responses = map(rpc_pb2.WatchResponse.FromString, served.messages)
     assert [response.watch_id for response in responses] == list(range(len(fitting)))
     assert served.status is None
+
+
+def test_a_full_queue_of_releases_lets_the_oldest_pass_and_refuses_none():
+    user = LimitedUser()
+    unlock = v3lock_pb2.UnlockRequest(key=bytes(8000)).SerializeToString()
+    calls = [FakeUnaryCall(user.metadata) for _ in range(HELD_BYTES_MAX // len(unlock))]
+    for call in calls:
+        user.machine.methods["/v3lockpb.Lock/Unlock"].handle(call, unlock)
+    user.lab.elapse(1.0)
+
+    served = [call.status for call in calls if call.status is not None]
+    assert 400 < len(served) < 600, "the others still wait"
+    assert {call.status for call in calls[: len(served)]} == {OK}
 
 
 @needs_fast_paths
