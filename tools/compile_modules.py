@@ -25,7 +25,7 @@ from tools.waiting import exclusively, say
 STAMP = "made-of"
 MODULES = {
     "apply": "alarms attribution command deferred demand meta operations reply requests slicing"
-    " receipts state_machine stopwatch txn",
+    " prefix_caps receipts state_machine stopwatch txn",
     "apply/fast": "operations planning replies runs short",
     "auth": "permissions store",
     "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"

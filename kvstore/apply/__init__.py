@@ -11,6 +11,7 @@ Internal: not part of the public API.
   ranges are read after the commit (`deferred`). `slicing` decides when long work yields,
   and `stopwatch` times it.
 * **Request IDs:** `receipts` stores outcomes, and `duplicates` rebuilds responses from them.
+* **Caps:** `caps` has those of users, and `prefix_caps` those of prefixes.
 * **Other state:** `alarms`; `auth_operations` for users and roles; `meta` for the applied index,
   the membership and the cluster version; `stored_times` for revision times; `attribution` for their
   authors.

@@ -1,10 +1,11 @@
-"""Applies changes to users and roles (rpc.proto Auth) in the apply transaction.
+"""Applies changes to users and roles (rpc.proto Auth), limits and caps in the apply transaction.
 
 Passwords and tokens are hashed before they are proposed (docs/internals/security.md).
 """
 
 from collections.abc import Callable
 
+from kvstore.apply.caps import Caps
 from kvstore.apply.command import OperationKind
 from kvstore.apply.reply import Reply
 from kvstore.auth import AuthStore
@@ -18,10 +19,11 @@ class AuthOperations:
     """Applies auth operations to `store`; `current` returns (store revision, entry index)."""
 
     def __init__(
-        self, txn: WriteTxn, store: AuthStore, current: Callable[[], tuple[int, int]]
+        self, txn: WriteTxn, store: AuthStore, caps: Caps, current: Callable[[], tuple[int, int]]
     ) -> None:
         self._txn = txn
         self._store = store
+        self._caps = caps
         self._current = current
 
     def methods(self) -> dict[int, Callable[[bytes], Reply]]:
@@ -40,6 +42,7 @@ class AuthOperations:
             OperationKind.AUTH_ROLE_GRANT_PERMISSION: self._grant_permission,
             OperationKind.AUTH_ROLE_REVOKE_PERMISSION: self._revoke_permission,
             OperationKind.AUTH_RATE_LIMIT: self._set_rate_limit,
+            OperationKind.CAP_SET: self._set_cap,
         }
 
     def _done(self) -> Reply:
@@ -79,7 +82,9 @@ class AuthOperations:
         return self._done()
 
     def _delete_user(self, payload: bytes) -> Reply:
-        self._store.delete_user(self._txn, rpc_pb2.AuthUserDeleteRequest.FromString(payload).name)
+        name = rpc_pb2.AuthUserDeleteRequest.FromString(payload).name
+        self._store.delete_user(self._txn, name)
+        self._caps.remove_user(self._txn, name)
         return self._done()
 
     def _change_password(self, payload: bytes) -> Reply:
@@ -118,4 +123,8 @@ class AuthOperations:
 
     def _set_rate_limit(self, payload: bytes) -> Reply:
         self._store.set_rate_limit(self._txn, rate_limits_pb2.RateLimit.FromString(payload))
+        return self._done()
+
+    def _set_cap(self, payload: bytes) -> Reply:
+        self._caps.replace(self._txn, rate_limits_pb2.Cap.FromString(payload))
         return self._done()

@@ -102,6 +102,9 @@ class OperationKind(IntEnum):
     AUTH_ROLE_GRANT_PERMISSION = 30
     AUTH_ROLE_REVOKE_PERMISSION = 31
     AUTH_RATE_LIMIT = 32
+    CAP_SET = 33
+    CAP_COUNT = 34
+    """A count step: see `prefix_caps`."""
     CLUSTER_VERSION = 40
     """The version (u32) to which the cluster version rises. Only in a `version_entry`."""
     REVISION_TIMES = 41
@@ -228,6 +231,8 @@ OPERATIONS: Final[dict[int, Operation]] = {
         audit=("role revoke-permission", "role {0.role}")),
     OperationKind.AUTH_RATE_LIMIT: _administration(
         rate_limits_pb2.RateLimit, version=4, audit=("limit set", "user {0.user}")),
+    OperationKind.CAP_SET: _administration(rate_limits_pb2.Cap, version=6, audit=("limit cap", "")),
+    OperationKind.CAP_COUNT: _bookkeeping(version=6),
 }  # fmt: skip
 """A released row decides how logged entries are applied, so only its `audit` may change."""
 

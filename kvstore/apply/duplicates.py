@@ -9,7 +9,7 @@ from dataclasses import replace
 from kvstore.apply.command import OperationKind
 from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.operations import Operations
-from kvstore.apply.receipts import CHANGED, REFUSALS, UNTRACED, Receipt
+from kvstore.apply.receipts import CAPPED, CHANGED, REFUSALS, UNTRACED, Receipt
 from kvstore.apply.reply import (
     END,
     KVS_FIELD,
@@ -22,7 +22,7 @@ from kvstore.apply.reply import (
 )
 from kvstore.apply.requests import range_query
 from kvstore.apply.slicing import Sliced
-from kvstore.base.errors import ResultUnavailable
+from kvstore.base.errors import CapExceeded, ResultUnavailable
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import RangeQuery
 from kvstore.wire.pb import rpc_pb2
@@ -36,6 +36,8 @@ def first_outcome(receipt: Receipt, kind: int, request: bytes, on: Operations) -
     """Return the outcome that `request` had when it left `receipt`. Nothing is written."""
     if receipt.status in REFUSALS:
         return REFUSALS[receipt.status]()
+    if receipt.status == CAPPED:
+        return CapExceeded(bytes(receipt.trace).decode())
     if not on.is_awaited:
         return Reply(receipt.revision, b"")
     if receipt.status == UNTRACED:

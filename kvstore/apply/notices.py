@@ -2,6 +2,7 @@
 
 from typing import Final, NamedTuple
 
+from kvstore.apply.caps import maxima_of
 from kvstore.apply.command import OPERATIONS, OperationKind
 from kvstore.base.limited_log import log_text
 from kvstore.wire.pb import auth_pb2, rate_limits_pb2, rpc_pb2
@@ -48,7 +49,7 @@ _FORMS: Final[dict[int, _Form]] = {
         {"user-name": "user", "requests/s": "requests_per_second", "bytes/s": "bytes_per_second"},
     ),
 }
-NOTICED_KINDS: Final = frozenset({*_FORMS, OperationKind.ALARM})
+NOTICED_KINDS: Final = frozenset({*_FORMS, OperationKind.ALARM, OperationKind.CAP_SET})
 
 
 def notice_of(index: int, author: str, kind: int, payload: bytes, response: bytes) -> Notice | None:
@@ -60,6 +61,13 @@ def notice_of(index: int, author: str, kind: int, payload: bytes, response: byte
         is_raised = alarm.action == rpc_pb2.AlarmRequest.ACTIVATE
         message = "raised an alarm" if is_raised else "cleared an alarm"
         return Notice(index, author, message, alarm_fields(alarm.memberID, alarm.alarm), is_raised)
+    if kind == OperationKind.CAP_SET:
+        cap = rate_limits_pb2.Cap.FromString(payload)
+        subject = {"user-name": _shown(cap.user)} if cap.user else {"prefix": _shown(cap.prefix)}
+        maxima = maxima_of(cap)
+        return Notice(
+            index, author, "set a cap" if maxima else "removed a cap", {**subject, **maxima}
+        )
     form = _FORMS[kind]
     request = OPERATIONS[kind].decode(payload)
     fields = {name: _shown(getattr(request, field)) for name, field in form.fields.items()}

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from kvstore.apply.command import OperationKind
+from kvstore.apply.prefix_caps import PrefixCaps
 from kvstore.apply.reply import (
     KVS_FIELD,
     PREV_KVS_FIELD,
@@ -36,9 +37,14 @@ class Operations:
     deferred (see `deferred`), so they do not delay the transaction.
     """
 
-    __slots__ = ("is_awaited", "lessor", "meter", "spare_read_bytes", "trace", "txn", "writer")
+    __slots__ = (
+        "caps", "is_awaited", "lessor", "meter", "spare_read_bytes", "trace", "txn", "writer",
+    )  # fmt: skip
 
-    def __init__(self, txn: WriteTxn, writer: KeyspaceWriter, lessor: Lessor) -> None:
+    def __init__(
+        self, txn: WriteTxn, writer: KeyspaceWriter, lessor: Lessor, caps: PrefixCaps
+    ) -> None:
+        self.caps = caps
         self.txn = txn
         self.writer = writer
         self.lessor = lessor
@@ -63,12 +69,16 @@ class Operations:
 
         Raises:
             RequestRefused: the lease, or the key for `ignore_value` or `ignore_lease`, is missing.
+            CapExceeded: see `check_caps`.
         """
         request = decode_put(raw)
         if request.lease and not self.lessor.exists(LeaseId(request.lease)):
             raise LeaseNotFound
         if request.ignore_value or request.ignore_lease:
             self._require(request.key)
+        if self.caps.by_prefix:
+            for _ in self.check_caps([request], []):
+                pass
         previous = self.put_key(request)
         return self._reply(b"", previous)
 
@@ -95,6 +105,11 @@ class Operations:
         if request.ignore_value or request.ignore_lease:
             self._require(request.key)
 
+    def check_caps(self, puts: list[PutRequest], deletes: list[KeyRange]) -> Sliced[None]:
+        """Raise CapExceeded if the writes of one request together grow a prefix beyond its cap."""
+        if not self.lessor.is_standby:  # which must repeat whatever its source has accepted
+            yield from self.caps.check(self.txn, puts, deletes, self.meter)
+
     def put_key(self, request: PutRequest) -> bytes | DeferredRead:
         """Write one key; return PutResponse without its header."""
         key, value, lease = request.key, request.value, request.lease
@@ -107,6 +122,8 @@ class Operations:
                 value = decode_key_value(kept.key_value).value
             if kept is not None and request.ignore_lease:
                 lease = kept.lease
+        if self.caps.by_prefix:
+            self.caps.before_write(self.txn, key, len(key) + len(value), self.meter)
         old_lease = self.writer.put(key, value, lease)
         self.meter.add(0, len(key) + len(value))
         if old_lease != lease:
@@ -126,15 +143,17 @@ class Operations:
         """Delete a range in slices; return the response's fields `deleted` and `prev_kvs`."""
         keys = KeyRange.of(request.key, request.range_end)
         previous = self._previous(keys, PREV_KVS_FIELD) if request.prev_kv else b""
+        if self.caps.by_prefix:
+            yield from self.caps.before_delete(self.txn, keys, self.meter)
         deleted = 0
-        for count in self.delete(keys):
+        for count in self._delete(keys):
             deleted += count
             if self.meter.is_full(1 if keys.is_single else SLICE):
                 yield
         self.trace.append(deleted)
         return varint_field(2, deleted), previous if deleted else b""
 
-    def delete(self, keys: KeyRange) -> Iterator[int]:
+    def _delete(self, keys: KeyRange) -> Iterator[int]:
         """Delete the live keys of `keys`, and detach leases; yield how many each slice deleted."""
         for some in self.writer.delete_slices(keys):
             self._detach(some)
@@ -143,6 +162,11 @@ class Operations:
     def delete_leased(self, lease: LeaseId) -> Sliced[None]:
         """Delete the keys that are attached to a lease."""
         for keys in self.lessor.key_slices(self.txn, lease):
+            if self.caps.by_prefix:
+                for key in keys:
+                    self.caps.before_write(self.txn, key, 0, self.meter)
+                    if self.meter.is_full():
+                        yield
             for some in self.writer.delete_each(keys):
                 self._detach(some)
                 yield

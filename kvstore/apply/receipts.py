@@ -20,6 +20,7 @@ from zlib import crc32
 from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import (
+    CapExceeded,
     Compacted,
     FutureRevision,
     KeyNotFound,
@@ -46,6 +47,8 @@ CHANGED: Final = 1
 """The request has created `revision`."""
 UNTRACED: Final = 2
 """It was applied, but its trace is too long."""
+CAPPED: Final = 3
+"""A cap refused it. The trace has the message, in ASCII."""
 REFUSALS: Final[dict[int, type[RequestRefused]]] = {
     16: LeaseNotFound,
     17: LeaseExists,
@@ -180,6 +183,8 @@ class Receipts:
 
     def add_refusal(self, txn: WriteTxn, request: bytes, refusal: RequestRefused) -> None:
         """Store a refusal that depends on keys or leases, so that no late copy succeeds."""
+        if isinstance(refusal, CapExceeded):
+            self.add(txn, request, CAPPED, 0, list(refusal.message.encode()))
         for status, kind in REFUSALS.items():
             if isinstance(refusal, kind):
                 self.add(txn, request, status, 0, ())

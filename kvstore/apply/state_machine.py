@@ -15,6 +15,7 @@ from kvstore.apply import meta, stored_times
 from kvstore.apply.alarms import CORRUPT, NOSPACE, Alarms
 from kvstore.apply.attribution import Attribution
 from kvstore.apply.auth_operations import AuthOperations
+from kvstore.apply.caps import Caps
 from kvstore.apply.command import (
     IDENTIFIED_KINDS,
     OPERATIONS,
@@ -81,7 +82,7 @@ class ApplyResult:
 
 
 class StateMachine:
-    """Keys, leases, alarms, member attributes, users and roles, in one backend."""
+    """Keys, leases, alarms, member attributes, users, roles and caps, in one backend."""
 
     def __init__(self, backend: Backend, *, has_fast_paths: bool = fast_paths.ARE_ON) -> None:
         self.backend = backend
@@ -96,6 +97,7 @@ class StateMachine:
             self.alarms = Alarms(stored)
             self.receipts = Receipts(stored)
             self.auth = AuthStore.load(stored)
+            self.caps = Caps(stored, self.auth)
             self.applied = meta.applied(stored)
             self.term_marks = load_marks(stored)
             self.attributes = _load_attributes(stored.scan(Tree.MEMBERS))
@@ -146,7 +148,9 @@ class ApplyTxn:
         self._machine = machine
         self._txn = machine.backend.begin_write(is_short=is_short)
         self._writer = machine.store.begin(self._txn)
-        self._operations = Operations(self._txn, self._writer, machine.lessor)
+        self._operations = Operations(
+            self._txn, self._writer, machine.lessor, machine.caps.prefixes
+        )
         self._fast = (
             FastOperations(self._operations, machine.alarms, machine.auth, machine.receipts)
             if machine.has_fast_paths
@@ -156,6 +160,8 @@ class ApplyTxn:
         """A serving member sets its own."""
         self._attribution = Attribution(machine.authors, self._txn)
         self._result = ApplyResult()
+        self._user = ""
+        """The user of the request that the slow path is applying."""
         self._applied = machine.applied
         self._cluster_version = machine.cluster_version
         # Handler tables, built on first use because the batch path does not need them. `commit`
@@ -220,6 +226,8 @@ class ApplyTxn:
         machine, result = self._machine, self._result
         meta.set_applied(self._txn, self._applied)
         machine.authors.flush(self._txn)
+        if machine.caps.prefixes.by_prefix:
+            machine.caps.prefixes.flush(self._txn)
         self._writer.finish()
         self._txn.commit()
         machine.store.commit(self._writer)
@@ -317,6 +325,7 @@ class ApplyTxn:
         if meter.is_full():
             yield
         kind, payload = _general_form(kind, payload)
+        self._user = user.name
         try:
             if alarms.any_raised:
                 _check_alarms(kind, payload, alarms)
@@ -342,6 +351,7 @@ class ApplyTxn:
         return reply
 
     def _short_methods(self) -> dict[int, Callable[[bytes], Reply]]:
+        machine = self._machine
         return {
             **self._operations.methods(),
             OperationKind.LEASE_GRANT: self._grant,
@@ -350,7 +360,7 @@ class ApplyTxn:
             OperationKind.ALARM: self._apply_alarm,
             OperationKind.MEMBER_ATTRIBUTES: self._publish,
             OperationKind.REVISION_TIMES: self._store_times,
-            **AuthOperations(self._txn, self._machine.auth, self._current).methods(),
+            **AuthOperations(self._txn, machine.auth, machine.caps, self._current).methods(),
         }
 
     def _long_methods(self) -> dict[int, Callable[[bytes], Generator[None, None, Reply]]]:
@@ -360,6 +370,7 @@ class ApplyTxn:
             OperationKind.LEASE_REVOKE: self._revoke,
             OperationKind.LEASE_EXPIRE: self._expire,
             OperationKind.CLUSTER_VERSION: self._raise_version,
+            OperationKind.CAP_COUNT: self._count_prefix,
         }
 
     def _expire(self, payload: bytes) -> Generator[None, None, Reply]:
@@ -381,7 +392,14 @@ class ApplyTxn:
     def _grant(self, payload: bytes) -> Reply:
         request = rpc_pb2.LeaseGrantRequest.FromString(payload)
         index = self._applied.index + 1 if self._cluster_version >= LEASE_CHECKPOINTS else 0
-        self._machine.lessor.grant(self._txn, LeaseId(request.ID), request.TTL, index)
+        caps, lessor, lease = self._machine.caps, self._machine.lessor, LeaseId(request.ID)
+        # A client that repeats its grant must learn that the lease exists.
+        is_counted = (
+            self._user in caps.by_user and not lessor.exists(lease) and caps.check_lease(self._user)
+        )
+        lessor.grant(self._txn, lease, request.TTL, index)
+        if is_counted:
+            caps.add_lease(self._txn, lease, self._user)
         self._writer.counts.leases_granted += 1
         self._result.granted_ttls_s.append(request.TTL)
         return Reply(
@@ -404,8 +422,14 @@ class ApplyTxn:
             raise LeaseNotFound
         yield from self._operations.delete_leased(lease)
         lessor.revoke(self._txn, lease)
+        if self._machine.caps.lease_counts:
+            self._machine.caps.remove_lease(self._txn, lease)
         self._writer.counts.leases_revoked += 1
         return Reply(self._writer.end_request(), b"")
+
+    def _count_prefix(self, payload: bytes) -> Generator[None, None, Reply]:
+        yield from self._operations.caps.count(self._txn, payload, self._operations.meter)
+        return Reply(self._writer.revision, b"")
 
     def _raise_version(self, payload: bytes) -> Generator[None, None, Reply]:
         version = meta.require_supported(VERSION.unpack(payload)[0])

@@ -20,7 +20,7 @@ from kvstore.apply.reply import (
     operation_header,
     response_op,
 )
-from kvstore.apply.requests import put_of, range_query
+from kvstore.apply.requests import PutRequest, put_of, range_query
 from kvstore.apply.slicing import Sliced, SliceMeter
 from kvstore.backend.backend import SLICE
 from kvstore.base.errors import Compacted, FutureRevision
@@ -70,6 +70,8 @@ def apply_txn(request: rpc_pb2.TxnRequest, on: Operations) -> Sliced[Reply]:
     before = counts.operations
     branch = yield from _choose(request, on.writer, on.meter)
     yield from _check(branch, on)
+    if on.caps.by_prefix:
+        yield from _check_caps(branch, on)
     response = _Response(is_wanted=on.is_awaited)
     yield from _execute(branch, on, response)
     counts.txns += counts.operations - before > 1
@@ -247,6 +249,20 @@ def _check(branch: _Branch, on: Operations) -> Sliced[None]:
             _check_revision(operation.request_range.revision, on.writer)
         if on.meter.is_full():
             yield
+
+
+def _check_caps(branch: _Branch, on: Operations) -> Sliced[None]:
+    puts: list[PutRequest] = []
+    deletes: list[KeyRange] = []
+    for operation in _chosen_operations(branch):
+        if operation.HasField("request_put"):
+            puts.append(put_of(operation.request_put))
+        elif operation.HasField("request_delete_range"):
+            delete = operation.request_delete_range
+            deletes.append(KeyRange.of(delete.key, delete.range_end))
+        if on.meter.is_full():
+            yield
+    yield from on.check_caps(puts, deletes)
 
 
 def _chosen_operations(branch: _Branch) -> Iterator[rpc_pb2.RequestOp]:

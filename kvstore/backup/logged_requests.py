@@ -7,8 +7,9 @@ from typing import NamedTuple
 from google.protobuf.message import Message
 
 from kvstore.apply.attribution import address_at, author_of_request
+from kvstore.apply.caps import maxima_of
 from kvstore.apply.command import OPERATIONS, Effect, OperationKind, decode_as_user, decode_entry
-from kvstore.base.key_range import KeyRange
+from kvstore.base.key_range import KeyRange, prefix_end
 from kvstore.wire.pb import auth_pb2, rate_limits_pb2, rpc_pb2
 
 
@@ -34,6 +35,10 @@ class LoggedRequest(NamedTuple):
             rate_limits_pb2.RateLimit.FromString(self.payload)
         ):
             return "limit remove"
+        if self.kind == OperationKind.CAP_SET and not maxima_of(
+            rate_limits_pb2.Cap.FromString(self.payload)
+        ):
+            return "limit uncap"
         return OPERATIONS[self.kind].audit[0]
 
     @property
@@ -87,6 +92,11 @@ def _rates(limit: rate_limits_pb2.RateLimit) -> list[str]:
 def _subject(request: Message | None, detail: str) -> Subject:
     if isinstance(request, rate_limits_pb2.RateLimit):
         return Subject(None, ", ".join([detail, *_rates(request)]))
+    if isinstance(request, rate_limits_pb2.Cap):
+        maxima = [f"{maximum} {unit}" for unit, maximum in maxima_of(request).items()]
+        if request.user:
+            return Subject(None, ", ".join([f"user {request.user}", *maxima]))
+        return Subject(KeyRange.of(request.prefix, prefix_end(request.prefix)), ", ".join(maxima))
     if isinstance(request, rpc_pb2.AuthRoleRevokePermissionRequest):
         return Subject(KeyRange.of(request.key, request.range_end), detail)
     if isinstance(request, rpc_pb2.AuthRoleGrantPermissionRequest):

@@ -454,6 +454,38 @@ class RootNotLimited(RequestRefused):
     message = "kvstore: a user with the role root is never limited: give it a narrower role first"
 
 
+class InvalidCap(RequestRefused):
+    code = Code.INVALID_ARGUMENT
+    message = (
+        "kvstore: a cap is on a user's leases and watchers, "
+        "or on the keys and bytes under a prefix of at most 256 bytes"
+    )
+
+
+class TooManyCaps(RequestRefused):
+    code = Code.FAILED_PRECONDITION
+    message = "kvstore: at most 1024 prefixes can have a cap: remove one first"
+
+
+class CapExceeded(RequestRefused):
+    """A user or a prefix would hold more than its cap, which the message goes on to name."""
+
+    code = Code.RESOURCE_EXHAUSTED
+    message = "kvstore: cap exceeded"
+
+    def __init__(self, message: str = message) -> None:
+        self.message = message
+        super().__init__()
+
+    @classmethod
+    def of(cls, kind: str, name: bytes, maximum: str) -> "CapExceeded":
+        """Return the error for a user or a prefix, in ASCII and short enough for a receipt."""
+        quoted = repr(name)[1:]
+        shown = quoted[:100] + ("..." if quoted[100:] else "")
+        step = "free some, or raise it with `kvstorectl limit cap`"
+        return cls(f"{cls.message}: {kind} {shown} may have {maximum}: {step}")
+
+
 class BadLeaderTransferee(RequestRefused):
     code = Code.FAILED_PRECONDITION
     message = "etcdserver: bad leader transferee"

@@ -12,9 +12,11 @@ from kvstore.client.admin_values import (
     AuthStatus,
     Membership,
     Permission,
+    PrefixCap,
     RateLimit,
     Role,
     User,
+    UserCap,
 )
 from kvstore.client.calls import Call, Effect
 from kvstore.client.endpoints import split_endpoints
@@ -234,6 +236,48 @@ def rate_limit_list() -> Call[rate_limits_pb2.RateLimitListResponse, tuple[RateL
             RateLimit(limit.user, limit.requests_per_second, limit.bytes_per_second)
             for limit in reply.limits
         ),
+    )
+
+
+def cap_user(
+    user: str, leases: int, watchers: int
+) -> Call[rate_limits_pb2.RateLimitSetResponse, Header]:
+    return _cap_set(rate_limits_pb2.Cap(user=user, leases=leases, watchers=watchers))
+
+
+def cap_prefix(
+    prefix: bytes, keys: int, size_bytes: int
+) -> Call[rate_limits_pb2.RateLimitSetResponse, Header]:
+    return _cap_set(rate_limits_pb2.Cap(prefix=prefix, keys=keys, size_bytes=size_bytes))
+
+
+def _cap_set(cap: rate_limits_pb2.Cap) -> Call[rate_limits_pb2.RateLimitSetResponse, Header]:
+    path = "/kvstorepb.RateLimits/SetCap"
+    return Call(path, cap, rate_limits_pb2.RateLimitSetResponse, _header, Effect.ONCE)
+
+
+def cap_list(
+    namespace: bytes,
+) -> Call[rate_limits_pb2.RateLimitListResponse, tuple[UserCap | PrefixCap, ...]]:
+    return Call(
+        "/kvstorepb.RateLimits/List",
+        rate_limits_pb2.RateLimitListRequest(),
+        rate_limits_pb2.RateLimitListResponse,
+        lambda reply: tuple(
+            _cap(usage, namespace)
+            for usage in reply.caps
+            if usage.cap.user or usage.cap.prefix.startswith(namespace)
+        ),
+    )
+
+
+def _cap(usage: rate_limits_pb2.CapUsage, namespace: bytes) -> UserCap | PrefixCap:
+    cap = usage.cap
+    if cap.user:
+        return UserCap(cap.user, cap.leases, cap.watchers, usage.leases, usage.watchers)
+    prefix = cap.prefix.removeprefix(namespace)
+    return PrefixCap(
+        prefix, cap.keys, cap.size_bytes, usage.keys, usage.size_bytes, usage.is_counting
     )
 
 

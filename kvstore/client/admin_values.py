@@ -58,3 +58,28 @@ class RateLimit:
     user: str
     requests_per_s: int
     bytes_per_s: int
+
+
+@dataclass(frozen=True, slots=True)
+class UserCap:
+    """The most leases and watchers that a user may have, and those in use. 0 is no maximum."""
+
+    user: str
+    leases_max: int
+    watchers_max: int
+    leases: int
+    watchers: int
+    """On the member that responded."""
+
+
+@dataclass(frozen=True, slots=True)
+class PrefixCap:
+    """The most live keys and bytes that a prefix may have, and those in use. 0 is no maximum."""
+
+    prefix: bytes
+    keys_max: int
+    bytes_max: int
+    keys: int
+    size_bytes: int
+    is_counting: bool
+    """Whether the prefix is still being counted, so that it may hold more."""

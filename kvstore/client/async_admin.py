@@ -6,11 +6,20 @@ from datetime import datetime
 
 from kvstore.base.errors import NoLeader, NotLeader
 from kvstore.client import admin_calls, async_history, calls, values
-from kvstore.client.admin_values import Access, AuthStatus, Membership, RateLimit, Role, User
+from kvstore.client.admin_values import (
+    Access,
+    AuthStatus,
+    Membership,
+    PrefixCap,
+    RateLimit,
+    Role,
+    User,
+    UserCap,
+)
 from kvstore.client.async_keyspace import AsyncKeyspace, result_of
 from kvstore.client.async_recipe_client import for_recipes
 from kvstore.client.client_load import TopClients, top_clients
-from kvstore.client.keys import Keys
+from kvstore.client.keys import Keys, Text, encoded
 from kvstore.client.past import Author, Change
 
 
@@ -305,7 +314,7 @@ class AsyncAdmin(AsyncKeyspace):
         """
         return await result_of(self, admin_calls.user_revoke_role(name, role))
 
-    # --- rate limits, which etcd does not have ---
+    # --- rate limits and caps, which etcd does not have ---
 
     async def rate_limit_set(
         self, user: str, *, requests_per_s: int = 0, bytes_per_s: int = 0
@@ -339,6 +348,36 @@ class AsyncAdmin(AsyncKeyspace):
     async def rate_limit_list(self) -> tuple[RateLimit, ...]:
         """Return all limits, sorted by user."""
         return await result_of(self, admin_calls.rate_limit_list())
+
+    async def cap_user(self, user: str, *, leases: int = 0, watchers: int = 0) -> values.Header:
+        """Replace a user's cap, which holds while authentication is on. Two zeros remove it.
+
+        Args:
+            user: the name of the user.
+            leases: the most leases, of those that it grants from now on; 0 for any number.
+            watchers: the most watchers on each member; 0 for any number.
+
+        Raises:
+            UserNotFound, RootNotLimited: there is no such user, or it has the role `root`.
+        """
+        return await result_of(self, admin_calls.cap_user(user, leases, watchers))
+
+    async def cap_prefix(
+        self, prefix: Text, *, keys: int = 0, size_bytes: int = 0
+    ) -> values.Header:
+        """Replace a prefix's cap, above which writes fail with `CapExceeded`. Two zeros remove it.
+
+        Args:
+            prefix: at most 256 bytes, with that of the namespace.
+            keys: the most live keys; 0 for any number.
+            size_bytes: the most bytes in these keys and their values; 0 for any number.
+        """
+        whole = self.__kvstore__.key_prefix + encoded(prefix)
+        return await result_of(self, admin_calls.cap_prefix(whole, keys, size_bytes))
+
+    async def cap_list(self) -> tuple[UserCap | PrefixCap, ...]:
+        """Return the caps of users, and then those of prefixes in this namespace, with usage."""
+        return await result_of(self, admin_calls.cap_list(self.__kvstore__.key_prefix))
 
     # --- roles ---
 

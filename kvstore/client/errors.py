@@ -249,6 +249,8 @@ def error_of(code: Code, text: str, *, is_write: bool) -> RpcError:
     error_type = _BY_TEXT.get(text)
     if error_type is not None:
         return error_type()
+    if text.startswith(errors.CapExceeded.message):
+        return errors.CapExceeded(text)
     if was_never_sent(code, text):
         return (ConnectionFailed if could_not_connect(text) else Failed)(code, text)
     if code not in _INDEFINITE:

@@ -15,7 +15,7 @@ threads, so the simulation runs the same code as the server.
   `voter_keeper` promotes and demotes members by the rules in `voters`.
 * **Repair.** `repair` has a member replaced whose data is damaged or gone. `recovery` keeps one
   that starts without data from serving until it has caught up.
-* **Background work** is in `maintenance`.
+* **Background work** is in `maintenance`. `cap_counter` counts newly capped prefixes.
 * **Errors.** `failures` decides whether an exception fails a request or stops the member.
 * **Assembly.** `bootstrap` and `lmdb_keyspaces` open the data directory, and `node` builds a member
   from it. `config` has the settings, `interfaces` the dependencies on the host, and `metrics` the

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, Protocol
 
 from kvstore.apply import StateMachine
 from kvstore.apply.alarms import Alarms
+from kvstore.apply.caps import Caps
 from kvstore.apply.term_marks import TermMarks
 from kvstore.auth import AuthStore
 from kvstore.backend.backend import ReadTxn
@@ -38,6 +39,9 @@ class Tables(Protocol):
     def alarms(self) -> Alarms: ...
 
     @property
+    def caps(self) -> Caps: ...
+
+    @property
     def attributes(self) -> Mapping[MemberId, raft_pb2.MemberAttributes]: ...
 
 
@@ -45,6 +49,7 @@ class _Tables(NamedTuple):
     auth: AuthStore
     lessor: Lessor
     alarms: Alarms
+    caps: Caps
     attributes: Mapping[MemberId, raft_pb2.MemberAttributes]
 
 
@@ -110,9 +115,9 @@ class Keyspace:
 
     @property
     def tables(self) -> Tables:
-        """Users and roles, leases, alarms, and member attributes.
+        """Users and roles, leases, alarms, caps, and member attributes.
 
-        While a long write transaction is open, the last three may already reflect some of its
+        While a long write transaction is open, the last four may already reflect some of its
         entries. Users and roles never do: they must match the keys that they protect.
         """
         if self.is_behind:
@@ -125,7 +130,7 @@ class Keyspace:
             committed = AuthStore.load(self.trees())
             committed.tokens = auth.tokens
             self._committed_tables = _Tables(
-                committed, machine.lessor, machine.alarms, machine.attributes
+                committed, machine.lessor, machine.alarms, machine.caps, machine.attributes
             )
         return self._committed_tables
 

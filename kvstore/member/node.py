@@ -8,6 +8,7 @@ from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import MemberFailed, Stopped, StorageFull
 from kvstore.member.bootstrap import OpenedMember
+from kvstore.member.cap_counter import CapCounter
 from kvstore.member.config import MemberConfig
 from kvstore.member.failures import FailStopWorker, request_failed, run_or_stop
 from kvstore.member.interfaces import PeerLinks, Scheduler, Worker
@@ -138,6 +139,7 @@ class Node:
         self.timekeeper = Timekeeper(member)
         self._auto_compaction = AutoCompaction(member, self.timekeeper, config.auto_compaction)
         self._quota_keeper = QuotaKeeper(member, config.auto_compaction)
+        self._cap_counter = CapCounter(member)
         self.corruption = CorruptionCheck(member, config.corruption)
         self.housekeeping = Housekeeping(member, opened.wal, opened.journal, worker, self.retention)
         self.recovery = Recovery(member, opened.recovery_mark, self.housekeeping, worker)
@@ -208,6 +210,7 @@ class Node:
         self.housekeeping.tick()
         self._auto_compaction.tick()
         self._quota_keeper.tick()
+        self._cap_counter.tick()
         self.defragmentation.tick()
         self.timekeeper.tick()
         self._snapshots.tick()

@@ -137,6 +137,12 @@ class AccessControl:
         for lease in leases:
             permits.check_lease(lease, access)
 
+    def check_watcher(self, user: str, watchers: int) -> None:
+        """Check that the cap of a user who has `watchers` on this member allows another."""
+        caps = self._keyspace.tables.caps
+        if user in caps.by_user:
+            caps.check_watcher(user, watchers)
+
     def grant(self, caller: Caller) -> Grant:
         """Return the right of a stream that has just passed a check."""
         user = self.identity(caller).name if self.is_on else ""

@@ -11,6 +11,7 @@ from google.protobuf.message_factory import GetMessageClass
 from kvstore.apply import Outcome, Reply
 from kvstore.apply.command import OPERATIONS, OperationKind
 from kvstore.base.errors import RateLimitsUnavailable, RpcError
+from kvstore.member.loop.proposals import Done
 from kvstore.member.node import Node
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, StreamMethod, UnaryCall, UnaryMethod
@@ -46,13 +47,15 @@ class Service:
         decoded(GetMessageClass(descriptor_of(path).input_type), raw)
         self._propose(call, kind, raw)
 
-    def _propose(self, call: UnaryCall, kind: OperationKind, payload: bytes) -> None:
+    def _propose(
+        self, call: UnaryCall, kind: OperationKind, payload: bytes, done: Done | None = None
+    ) -> None:
         operation, keyspace = OPERATIONS[kind], self._member.keyspace
 
         def propose() -> None:
             if keyspace.cluster_version < operation.version:
                 raise _version_too_low(kind)
-            self._access.propose(call, kind, payload, partial(self._finish, call))
+            self._access.propose(call, kind, payload, done or partial(self._finish, call))
 
         self._access.check_size(call, payload)
         if operation.cost_bytes:

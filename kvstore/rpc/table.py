@@ -168,6 +168,7 @@ RPCS: Final[dict[str, Row]] = {
         Raise=Row("kvstore/version/raise", ROOT, FULL, MEMBER, COUNTED, None, "")),
     **_service("rate_limits", "kvstorepb.RateLimits",
         Set=Row("kvstore/limit/set", ROOT, FULL, QUORUM, COUNTED, Op.AUTH_RATE_LIMIT, ""),
+        SetCap=Row("kvstore/limit/cap", ROOT, FULL, QUORUM, COUNTED, Op.CAP_SET, ""),
         List=Row("kvstore/limit/list", ROOT, FULL, QUORUM, COUNTED, None, "")),
     **_service("replicas", "kvstorepb.ReadReplicas",
         Add=Row("kvstore/replica/add", ROOT, FULL, QUORUM, COUNTED, None, ""),

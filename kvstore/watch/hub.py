@@ -13,6 +13,7 @@ from kvstore.watch.interfaces import Changes, HeaderField, History, Sink
 from kvstore.watch.progress import ProgressTimers
 from kvstore.watch.range_index import RangeIndex
 from kvstore.watch.stream import Watcher, WatcherState, WatchStream
+from kvstore.wire.origin import Client
 
 PROGRESS_INTERVAL_S: Final = 600.0
 _PROGRESS_JITTER: Final = 0.1
@@ -78,6 +79,7 @@ class WatchHub:
         self._future_starts: list[int] = []
         self._streams: dict[WatchStream, None] = {}
         self._progress_timers = ProgressTimers()
+        self._watchers_by_user: dict[str, int] = {}
         self.events_sent = 0
         """Total events sent; an event counts once per watcher."""
 
@@ -101,8 +103,19 @@ class WatchHub:
 
     @property
     def watcher_count(self) -> int:
-        """The number of watchers in any state. Iterates over all streams; meant for metrics."""
-        return sum(stream.watcher_count for stream in self._streams)
+        """The number of watchers in any state."""
+        return sum(self._watchers_by_user.values())
+
+    def watchers_of(self, user: str) -> int:
+        """Return the number of watchers on the streams that a user has opened."""
+        return self._watchers_by_user.get(user, 0)
+
+    def count_watchers(self, stream: WatchStream, change: int) -> None:
+        """Note that a stream has gained or lost watchers."""
+        client = stream.requester.client
+        user = client.user if isinstance(client, Client) else ""
+        if count := self._watchers_by_user.pop(user, 0) + change:
+            self._watchers_by_user[user] = count
 
     @property
     def behind_count(self) -> int:

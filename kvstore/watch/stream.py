@@ -118,6 +118,10 @@ class Hub(Protocol):
         """Unregister a watcher."""
         ...
 
+    def count_watchers(self, stream: "WatchStream", change: int) -> None:
+        """Note that the stream has gained or lost watchers."""
+        ...
+
     def resume(self, watchers: Iterable[Watcher]) -> None:
         """Requeue watchers whose stream was full."""
         ...
@@ -186,6 +190,7 @@ class WatchStream:
         else:
             watcher = Watcher(self, watch_id or self._free_id(), spec)
             self._watchers[watcher.watch_id] = watcher
+            self._hub.count_watchers(self, 1)
             self.send(self._hub.header(self._hub.flush()) + watcher.id_field + CREATED)
             self._hub.start(watcher)
             if watcher.progress_notify:
@@ -260,6 +265,7 @@ class WatchStream:
         """
         failed, self._failed = self._failed, _nothing
         self._is_open = False
+        self._hub.count_watchers(self, -len(self._watchers))
         self._watchers.clear()
         self.stalled.clear()
         failed(cause)
@@ -272,6 +278,7 @@ class WatchStream:
         self._failed = _nothing
         for watcher in self._watchers.values():
             self._hub.forget(watcher)
+        self._hub.count_watchers(self, -len(self._watchers))
         self._watchers.clear()
         self.stalled.clear()
         self._hub.closed(self)
@@ -294,6 +301,7 @@ class WatchStream:
 
     def _remove(self, watcher: Watcher) -> None:
         del self._watchers[watcher.watch_id]
+        self._hub.count_watchers(self, -1)
         self.stalled.pop(watcher, None)
         self._hub.forget(watcher)
 

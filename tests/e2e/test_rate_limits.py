@@ -1,4 +1,4 @@
-"""Rate limits on real processes: the command, every way in, and what they survive."""
+"""Rate limits and caps on real processes: the commands, every way in, and what they survive."""
 
 import json
 import shutil
@@ -10,7 +10,15 @@ from contextlib import closing
 import pytest
 
 from kvstore.base.errors import TooManyRequests
-from kvstore.client import EVERYTHING, Client, ClusterVersionTooLow, RateLimit, Timing, Tls
+from kvstore.client import (
+    EVERYTHING,
+    CapExceeded,
+    Client,
+    ClusterVersionTooLow,
+    RateLimit,
+    Timing,
+    Tls,
+)
 from kvstore.ctl.commands import run
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
 from tests.support.clients.any_rpc import AnyRpc
@@ -116,6 +124,46 @@ def test_the_life_of_a_limit(tmp_path):
 
     with restored_kvstore(backup) as restored, Client(restored.endpoints, **ROOT) as root:
         assert root.rate_limit_list() == LIMITS
+
+
+def test_the_life_of_caps(tmp_path):
+    flags, backup = [*QUICK, "--bcrypt-cost=4"], tmp_path / "backup"
+    listed = 'noisy: 1 of 1 leases\nprefix "k": 1 of 5 keys, 7 B of 7 B\n'
+    with ClusterProcess(KVSTORED, 1, flags=flags) as cluster:
+        (member,) = cluster.members
+        with Client(member.endpoint) as client:
+            client.put("k1", "value")
+            client.cap_prefix("k", keys=1)
+            url = f"http://{member.endpoint}/v3/kv/put"
+            with pytest.raises(urllib.error.HTTPError) as refusal:
+                urllib.request.urlopen(url, b'{"key": "aw=="}', timeout=60)
+            with refusal.value as response:
+                assert "prefix 'k' may have 1 keys" in json.load(response)["message"]
+                assert response.status == 429
+            add_users(client)
+        as_root(member, "limit", "cap", "--prefix", "k", "--keys=5", "--bytes=7")
+        assert as_root(member, "limit", "cap", "noisy", "--leases=1") == "noisy: 0 of 1 leases\n"
+        with Client(member.endpoint, **NOISY) as noisy:
+            lease = noisy.grant(600).lease_id
+        member.kill()
+        cluster.start()
+        assert as_root(member, "limit", "list") == listed
+        as_root(member, "snapshot", "save", str(backup))
+        assert as_root(member, "limit", "uncap", "--prefix", "k") == 'prefix "k": no cap\n'
+
+    with restored_kvstore(backup) as restored, Client(restored.endpoints, **NOISY) as noisy:
+        with pytest.raises(CapExceeded, match="7 bytes"):
+            noisy.put("k1", "longer")
+        with pytest.raises(CapExceeded, match="1 leases"):
+            noisy.grant(600)
+        noisy.revoke(lease)
+        noisy.put("k1", "less", lease=noisy.grant(600).lease_id)
+
+
+@pytest.mark.parametrize("options", [[], ["--keys=1"], ["--prefix", "--leases=1"]])
+def test_a_cap_that_does_not_fit_its_subject_is_refused_before_connecting(options, capsys):
+    assert run(["limit", "cap", "noisy", *options]) != 0
+    assert "--keys or --bytes with --prefix" in capsys.readouterr().err
 
 
 def test_limits_need_cluster_version_4():

@@ -1,7 +1,7 @@
 """Applies runs of simple puts and plans in a `WriteBatch`.
 
 This path never reports a permission error or an alarm. It takes a request only if the slow path
-would certainly permit it, and leaves every other request to the slow path.
+would certainly permit it, and if it writes under no cap. It leaves all others to the slow path.
 """
 
 from collections.abc import Callable, Generator, Sequence
@@ -12,6 +12,7 @@ from kvstore.apply.command import OperationKind
 from kvstore.apply.fast.replies import PlanReplies
 from kvstore.apply.fast.runs import Run
 from kvstore.apply.operations import Operations
+from kvstore.apply.prefix_caps import PrefixCaps
 from kvstore.apply.receipts import CHANGED, UNCHANGED, Receipts
 from kvstore.apply.reply import Outcome, PutReplies
 from kvstore.apply.requests import split_simple_puts
@@ -59,7 +60,11 @@ class FastOperations:
             can_batch = False
         if can_batch and run.are_simple_puts:
             puts = split_simple_puts(run.requests)
-            if granted is None or all(granted.writable.holds(key) for key, _ in puts):
+            caps = self._on.caps
+            can_batch = not (caps.by_prefix and any(caps.over(key) for key, _ in puts))
+            if can_batch and (
+                granted is None or all(granted.writable.holds(key) for key, _ in puts)
+            ):
                 put_replies = self._put_each(run, puts)
                 stopwatch.finished(run.requests)
                 return put_replies
@@ -132,6 +137,8 @@ class FastOperations:
                 break
             if granted is not None and not _is_permitted(plan, granted, on.txn, leases):
                 break
+            if on.caps.by_prefix and _is_capped(plan, on.caps):
+                break
             result = execute(plan, batch, has_lease)
             results.append(result)
             steps += plan.longest
@@ -146,6 +153,10 @@ class FastOperations:
         on.writer.store_batch(batch)
         for key, old_lease, lease in batch.lease_changes:
             on.move_lease(key, old_lease, lease)
+
+
+def _is_capped(plan: Plan, caps: PrefixCaps) -> bool:
+    return any(caps.over(step.key) for step in plan.steps + plan.otherwise if step.action != READ)
 
 
 def _is_permitted(

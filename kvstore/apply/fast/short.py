@@ -29,7 +29,8 @@ _REVOCATIONS: Final = frozenset({int(OperationKind.LEASE_REVOKE), int(OperationK
 _SHORT_KINDS: Final = _REVOCATIONS | {
     int(kind)
     for kind, operation in OPERATIONS.items()
-    if operation.effect is not Effect.KEYS and kind != OperationKind.CLUSTER_VERSION
+    if operation.effect is not Effect.KEYS
+    and kind not in (OperationKind.CLUSTER_VERSION, OperationKind.CAP_COUNT)
 }
 
 

@@ -1,16 +1,19 @@
 """The `limit` commands."""
 
+import os
 import re
 from decimal import Decimal
 
 import click
 
+from kvstore.client.admin_values import PrefixCap, UserCap
 from kvstore.ctl import go_text
 from kvstore.ctl.failure import Exit, Stop, needing_extension
 from kvstore.ctl.framework import GoGroup, get_session
 
 _LACK = "has no rate limits"
 _RATE_MAX = (1 << 64) - 1
+_COUNT = click.IntRange(1, _RATE_MAX)
 _SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,9})?) ?(?:([kmg])(i?))?b?", re.IGNORECASE | re.ASCII)
 
 
@@ -27,7 +30,7 @@ def _parse_size(_context: click.Context, _option: click.Parameter, text: str | N
     return size
 
 
-@click.group(cls=GoGroup, help="Limit the requests and bytes per second of users")
+@click.group(cls=GoGroup, help="Limit the rates of users, and cap what users and prefixes hold")
 def limit() -> None: ...
 
 
@@ -37,7 +40,7 @@ def limit() -> None: ...
     epilog="limit set crawler --requests 100 --bytes 10MB",
 )
 @click.argument("name", metavar="USER")
-@click.option("--requests", type=click.IntRange(1, _RATE_MAX), help="Requests per second")
+@click.option("--requests", type=_COUNT, help="Requests per second")
 @click.option(
     "--bytes",
     "bytes_per_s",
@@ -58,7 +61,7 @@ def set_(context: click.Context, name: str, requests: int | None, bytes_per_s: i
     session.show_lines(client.response, [_line(name, requests or 0, bytes_per_s)])
 
 
-@limit.command(help="Remove a user's limit", epilog="limit remove crawler")
+@limit.command(help="Remove a user's limit, but not its cap", epilog="limit remove crawler")
 @click.argument("name", metavar="USER")
 @click.pass_context
 def remove(context: click.Context, name: str) -> None:
@@ -68,14 +71,67 @@ def remove(context: click.Context, name: str) -> None:
     session.show_lines(client.response, [f"{_shown(name)}: no limit"])
 
 
-@limit.command("list", help="List the limits", epilog="limit list")
+@limit.command(
+    help="Replace the cap of a user or a prefix. Requests that would exceed it fail",
+    epilog="limit cap crawler --leases 100 --watchers 1000\n"
+    "limit cap --prefix /crawler/ --keys 50000 --bytes 100MB",
+)
+@click.argument("name", metavar="USER|PREFIX")
+@click.option("--prefix", is_flag=True, help="Cap a prefix, whoever writes to it")
+@click.option("--leases", type=_COUNT, help="The user's leases, of those granted from now on")
+@click.option("--watchers", type=_COUNT, help="The user's watchers on each member")
+@click.option("--keys", type=_COUNT, help="The live keys under the prefix")
+@click.option(
+    "--bytes",
+    "size_bytes",
+    metavar="SIZE",
+    callback=_parse_size,
+    help="The size of those keys and their values, without history",
+)
+@click.pass_context
+def cap(context: click.Context, /, name: str, *, prefix: bool, **options: int | None) -> None:
+    maxima = {unit: maximum for unit, maximum in options.items() if maximum}
+    allowed = {"keys", "size_bytes"} if prefix else {"leases", "watchers"}
+    if not maxima or not allowed.issuperset(maxima):
+        needs = "--leases or --watchers for a user, and --keys or --bytes with --prefix"
+        raise Stop(Exit.BAD_ARGS, f"limit cap takes {needs}")
+    _replace_cap(context, os.fsencode(name) if prefix else name, maxima)
+
+
+@limit.command(
+    help="Remove the cap of a user or a prefix",
+    epilog="limit uncap crawler\nlimit uncap --prefix /crawler/",
+)
+@click.argument("name", metavar="USER|PREFIX")
+@click.option("--prefix", is_flag=True, help="Remove the cap of a prefix")
+@click.pass_context
+def uncap(context: click.Context, name: str, *, prefix: bool) -> None:
+    _replace_cap(context, os.fsencode(name) if prefix else name, {})
+
+
+def _replace_cap(context: click.Context, subject: str | bytes, maxima: dict[str, int]) -> None:
+    """`subject` is a user's name, or the bytes of a prefix."""
+    session = get_session(context)
+    with needing_extension("has no caps"), session.admin() as client:
+        if isinstance(subject, bytes):
+            client.cap_prefix(subject, **maxima)
+        else:
+            client.cap_user(subject, **maxima)
+        response = client.response
+        if maxima and isinstance(subject, str) and not client.auth_status().is_enabled:
+            click.echo("Warning: this cap has no effect until `kvstorectl auth enable`", err=True)
+        lines = [_cap_line(held) for held in client.cap_list() if _subject_of(held) == subject]
+    session.show_lines(response, lines or [f"{_shown(subject)}: no cap"])
+
+
+@limit.command("list", help="List the limits, and the caps with their usage", epilog="limit list")
 @click.pass_context
 def list_(context: click.Context) -> None:
     session = get_session(context)
     with needing_extension(_LACK), session.admin() as client:
-        limits = client.rate_limit_list()
+        limits, caps = client.rate_limit_list(), client.cap_list()
     lines = [_line(rate.user, rate.requests_per_s, rate.bytes_per_s) for rate in limits]
-    session.show_lines(client.response, lines)
+    session.show_lines(client.response, [*lines, *map(_cap_line, caps)])
 
 
 def _line(user: str, requests_per_s: int, bytes_per_s: int) -> str:
@@ -85,5 +141,26 @@ def _line(user: str, requests_per_s: int, bytes_per_s: int) -> str:
     return f"{_shown(user)}: {' and '.join(rates)} on each member"
 
 
-def _shown(user: str) -> str:
-    return user if user.isprintable() else ascii(user)
+def _cap_line(held: UserCap | PrefixCap) -> str:
+    if isinstance(held, UserCap):
+        parts = [
+            (held.leases_max, f"{held.leases} of {held.leases_max} leases"),
+            (held.watchers_max, f"{held.watchers} of {held.watchers_max} watchers on this member"),
+        ]
+    else:
+        parts = [
+            (held.keys_max, f"{held.keys} of {held.keys_max} keys"),
+            (held.bytes_max, f"{go_text.size(held.size_bytes)} of {go_text.size(held.bytes_max)}"),
+            (held.is_counting, "still counting"),
+        ]
+    return f"{_shown(_subject_of(held))}: {', '.join(text for is_set, text in parts if is_set)}"
+
+
+def _subject_of(held: UserCap | PrefixCap) -> str | bytes:
+    return held.user if isinstance(held, UserCap) else held.prefix
+
+
+def _shown(subject: str | bytes) -> str:
+    if isinstance(subject, bytes):
+        return f"prefix {go_text.quoted(subject)}"
+    return subject if subject.isprintable() else ascii(subject)

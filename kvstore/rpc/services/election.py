@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from kvstore.base.errors import InvalidMessage, RpcError
+from kvstore.base.errors import CapExceeded, InvalidMessage, RpcError
 from kvstore.base.key_range import prefix_end
 from kvstore.rpc.call import Call, IgnoredStream, StreamCall, StreamHandler, UnaryCall
 from kvstore.rpc.local_calls import UNSENT_BYTES_MAX
@@ -271,9 +271,13 @@ class _Observer(IgnoredStream):
         self._unwatch()
         if not self._lifecycle.is_open:
             return
-        self._stop_watch = self._recipes.watch(
-            self._call, create, received, lambda _: self._lifecycle.finish()
-        )
+        self._stop_watch = self._recipes.watch(self._call, create, received, self._watch_ended)
+
+    def _watch_ended(self, error: RpcError | None) -> None:
+        if isinstance(error, CapExceeded):
+            self._lifecycle.fail(error)
+        else:
+            self._lifecycle.finish()
 
     def _unwatch(self) -> None:
         if self._stop_watch is not None:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from kvstore.apply import Outcome
 from kvstore.apply.command import OperationKind, as_user
 from kvstore.auth.identity import ROOT_USER, Identity
-from kvstore.base.errors import AuthRevisionOld, Code, RequestRefused, RpcError
+from kvstore.base.errors import AuthRevisionOld, CapExceeded, Code, RequestRefused, RpcError
 from kvstore.base.key_range import prefix_end
 from kvstore.member import Member
 from kvstore.member.failures import deliver_result
@@ -44,7 +44,8 @@ def fail(call: UnaryCall, error: RpcError) -> None:
     """Fail a call with the error's message and, as in etcd, the code Unknown."""
     is_fault = error.code is Code.INTERNAL  # a bug in this server: keep the code
     may_retry = error.message == CredentialsChanged.message
-    call.fail(error.code if is_fault or may_retry else Code.UNKNOWN, error.message)
+    is_cap = error.message.startswith(CapExceeded.message)
+    call.fail(error.code if is_fault or may_retry or is_cap else Code.UNKNOWN, error.message)
 
 
 def key_of(prefix: bytes, lease: int) -> bytes:
@@ -186,7 +187,10 @@ class Recipes:
 
         def take(message: bytes) -> None:
             response = rpc_pb2.WatchResponse.FromString(message)
-            if response.canceled:
+            reason = response.cancel_reason.partition(" desc = ")[2]
+            if reason.startswith(CapExceeded.message):
+                ended(CapExceeded(reason))
+            elif response.canceled:
                 ended(RecipeFailed(response.cancel_reason or "watch canceled"))
             else:
                 received(response)

@@ -28,6 +28,7 @@ _GO_CODES: Final = {
     Code.INVALID_ARGUMENT: "InvalidArgument",
     Code.UNAUTHENTICATED: "Unauthenticated",
     Code.PERMISSION_DENIED: "PermissionDenied",
+    Code.RESOURCE_EXHAUSTED: "ResourceExhausted",
 }
 
 
@@ -37,9 +38,11 @@ def _go_text(refusal: RpcError) -> str:
 
 
 class RangeAccess(Protocol):
-    """Checks read permission on a key range; see `access.AccessControl`."""
+    """Checks whether a caller may watch a key range; see `access.AccessControl`."""
 
     def check_range(self, caller: Caller, keys: KeyRange) -> None: ...
+
+    def check_watcher(self, user: str, watchers: int) -> None: ...
 
     def grant(self, caller: Caller) -> Grant: ...
 
@@ -89,6 +92,8 @@ class _WatchHandler:
         client: Client,
     ) -> None:
         self._call = call
+        self._hub = hub
+        self._user = client.user
         self._open_streams = open_streams
         self._access = access
         self.stream = hub.open(call, self._fail, Requester(client, call.origin))
@@ -142,6 +147,7 @@ class _WatchHandler:
         if request.start_revision >= 0:
             try:
                 self._access.check_range(self._call, keys)
+                self._access.check_watcher(self._user, self._hub.watchers_of(self._user))
                 self._grant = self._grant or self._access.grant(self._call)
             except RpcError as refusal:
                 self.stream.refuse(_go_text(refusal))

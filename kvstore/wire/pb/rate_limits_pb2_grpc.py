@@ -25,6 +25,11 @@ class RateLimitsStub:
                 request_serializer=rate__limits__pb2.RateLimitListRequest.SerializeToString,
                 response_deserializer=rate__limits__pb2.RateLimitListResponse.FromString,
                 _registered_method=True)
+        self.SetCap = channel.unary_unary(
+                '/kvstorepb.RateLimits/SetCap',
+                request_serializer=rate__limits__pb2.Cap.SerializeToString,
+                response_deserializer=rate__limits__pb2.RateLimitSetResponse.FromString,
+                _registered_method=True)
 
 
 class RateLimitsServicer:
@@ -43,6 +48,13 @@ class RateLimitsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetCap(self, request, context):
+        """Replaces the cap of a user or a prefix. One without a maximum removes it. Needs cluster version 6.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RateLimitsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -55,6 +67,11 @@ def add_RateLimitsServicer_to_server(servicer, server):
                     servicer.List,
                     request_deserializer=rate__limits__pb2.RateLimitListRequest.FromString,
                     response_serializer=rate__limits__pb2.RateLimitListResponse.SerializeToString,
+            ),
+            'SetCap': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetCap,
+                    request_deserializer=rate__limits__pb2.Cap.FromString,
+                    response_serializer=rate__limits__pb2.RateLimitSetResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -111,6 +128,33 @@ class RateLimits:
             '/kvstorepb.RateLimits/List',
             rate__limits__pb2.RateLimitListRequest.SerializeToString,
             rate__limits__pb2.RateLimitListResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetCap(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kvstorepb.RateLimits/SetCap',
+            rate__limits__pb2.Cap.SerializeToString,
+            rate__limits__pb2.RateLimitSetResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -49,6 +49,7 @@ PROBES = (
     *(f"available beside a {fault}" for fault in availability.FAULTS),
     "alarm raised",
     "put refused by the alarm",
+    "put refused by a cap",
     "anonymous read refused",
     "fault: failing_sync",
     "fault: full_disk",

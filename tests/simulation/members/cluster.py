@@ -27,6 +27,7 @@ from tests.simulation.members.auth_switch import AuthSwitch
 from tests.simulation.members.availability import Availability
 from tests.simulation.members.backups import BackupClient, Backups
 from tests.simulation.members.calls import Wire
+from tests.simulation.members.caps import CappedTenant
 from tests.simulation.members.clients import Client, Recorder
 from tests.simulation.members.hosts import Site
 from tests.simulation.members.hung_disks import HungDisks
@@ -115,6 +116,7 @@ class Cluster:
         self._hung_disks = HungDisks(seed, self._recorder)
         self._availability = Availability(seed, self._recorder, self._network)
         self._alarms = Alarms(seed, self._recorder)
+        self._tenant = CappedTenant(seed, self._recorder)
         AuthSwitch(seed, self._recorder)
         self._upgrades.begin(self._recorder)
         self._faults: dict[str, Callable[[], None]] = {
@@ -419,6 +421,7 @@ class Cluster:
         self.repairs.check_leader_rolled_back(self.machines[self._leaders[0].id], self._recorder)
         self._wait_until_quiet(self.sim.now + _CONVERGENCE_S)
         self._check_equality()
+        self._tenant.verify(self._alive)
         self._upgrades.verify()
         self.oracle.record("converged")
 

@@ -38,6 +38,9 @@ class Access:
         if self.refusal is not None:
             raise self.refusal
 
+    def check_watcher(self, user: str, watchers: int) -> None:
+        pass
+
     def grant(self, caller: Caller) -> Grant:
         return Grant(AuthStore(), "", has_token=False)
 
