@@ -429,12 +429,13 @@ class ServerConnection:
         stream.stalled_since = None
         consumer = stream.consumer
         assert consumer is not None
+        # First, or a refusal of the payload would reset a stream that both sides have closed.
+        stream.is_remote_closed = is_end
         if payload:
             consumer.data(payload)
         if not stream.is_open:
             return
         if is_end:
-            stream.is_remote_closed = True
             consumer.ended()
         elif stream.unacknowledged_bytes >= STREAM_WINDOW // 2 and not stream.is_paused:
             self.sender.replenish(stream)

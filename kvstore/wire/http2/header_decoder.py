@@ -42,6 +42,8 @@ _LENGTH_MASK = 0x7F
 _CONTINUED = 0x80
 _INTEGER_BYTES_MAX = 4
 _NAMES_MAX = 1024
+_NAME_BYTES_MAX = 128
+"""Longer names are not cached: the cache outlives the connections that fill it."""
 _KINDS = {":method": METHOD, ":scheme": SCHEME, ":authority": AUTHORITY, ":path": PATH}
 _KINDS |= dict.fromkeys(
     ("connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade"), MALFORMED
@@ -80,7 +82,7 @@ def _kind_and_text(name: bytes) -> tuple[int, str]:
     kind = _KINDS.get(text)
     if kind is None:
         kind = REGULAR if _NAME(text) is not None else MALFORMED
-    if len(_names) < _NAMES_MAX:
+    if len(_names) < _NAMES_MAX and len(name) <= _NAME_BYTES_MAX:
         _names[name] = (kind, text)
     return kind, text
 

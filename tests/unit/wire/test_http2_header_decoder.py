@@ -1,3 +1,5 @@
+import sys
+
 import hpack
 import pytest
 
@@ -123,3 +125,11 @@ def test_fields_that_http2_forbids_are_malformed(name: bytes, value: bytes) -> N
 )
 def test_good_fields_have_their_kind(name: bytes, value: bytes, kind: int) -> None:
     assert field_of(name, value)[0] == kind
+
+
+def test_a_long_name_is_not_kept_after_its_request() -> None:
+    name = b"n" * 60_000
+    references = sys.getrefcount(name)
+
+    assert field_of(name, b"")[0] == REGULAR
+    assert sys.getrefcount(name) == references
