@@ -10,7 +10,7 @@ from google.protobuf.message import DecodeError
 
 from kvstore.base.errors import TooManyOperations
 from kvstore.wire.pb import rpc_pb2
-from kvstore.wire.protobuf import MalformedProtobuf, RawField, fields
+from kvstore.wire.protobuf import MalformedProtobuf, RawField, WireType, fields
 
 TXN_DEPTH_MAX: Final = 128
 """The maximum nesting depth, not counting the outermost transaction; the same as etcd's default."""
@@ -19,6 +19,7 @@ _FIELDS_MAX: Final = 8192
 
 _COMPARE, _SUCCESS, _FAILURE = 1, 2, 3
 _REQUEST_TXN: Final = 4
+_FIXED_SIZE: Final = (WireType.FIXED32, WireType.FIXED64)
 
 
 def decode_txn(raw: bytes) -> rpc_pb2.TxnRequest:
@@ -26,11 +27,14 @@ def decode_txn(raw: bytes) -> rpc_pb2.TxnRequest:
     try:
         return rpc_pb2.TxnRequest.FromString(raw)
     except DecodeError:
-        return decode_deep_txn(raw)
+        return decode_deep_txn(raw, is_logged=True)
 
 
-def decode_deep_txn(raw: bytes) -> rpc_pb2.TxnRequest:
+def decode_deep_txn(raw: bytes, *, is_logged: bool = False) -> rpc_pb2.TxnRequest:
     """Decode a TxnRequest level by level.
+
+    A fixed-size field in the place of a message is refused, unless the request `is_logged`: earlier
+    releases took its bytes for the message, and all members must apply an entry alike.
 
     Raises:
         DecodeError: the request is malformed, or has too many fields.
@@ -38,7 +42,7 @@ def decode_deep_txn(raw: bytes) -> rpc_pb2.TxnRequest:
     """
     request = rpc_pb2.TxnRequest()
     pending = [(request, raw, 0)]
-    reader = _FieldReader()
+    reader = _FieldReader(is_logged=is_logged)
     while pending:
         txn, data, depth = pending.pop()
         if depth > TXN_DEPTH_MAX:
@@ -68,7 +72,8 @@ def _nested_txn(operation: list[RawField]) -> bytes | None:
 
 
 class _FieldReader:
-    def __init__(self) -> None:
+    def __init__(self, *, is_logged: bool) -> None:
+        self._is_logged = is_logged
         self._spare = _FIELDS_MAX
 
     def fields(self, data: bytes) -> list[RawField]:
@@ -77,4 +82,7 @@ class _FieldReader:
         except MalformedProtobuf as error:
             raise DecodeError(str(error)) from error
         self._spare -= len(parsed)
+        for number, wire_type, _ in parsed:
+            if wire_type in _FIXED_SIZE and number <= _REQUEST_TXN and not self._is_logged:
+                raise DecodeError(f"wrong wire type {wire_type} for field {number}")
         return parsed

@@ -8,7 +8,7 @@ from google.protobuf.message import DecodeError
 
 from kvstore.apply import Outcome, attributes_operation
 from kvstore.apply.command import OperationKind
-from kvstore.apply.deep_txn import TXN_DEPTH_MAX, decode_deep_txn
+from kvstore.apply.deep_txn import TXN_DEPTH_MAX, decode_deep_txn, decode_txn
 from kvstore.base.errors import TooManyOperations
 from kvstore.base.ids import MemberId
 from kvstore.wire.pb import raft_pb2, rpc_pb2
@@ -90,3 +90,21 @@ def test_level_by_level_decoding_matches_the_protobuf_library() -> None:
 def test_a_deep_transaction_that_is_malformed_or_very_wide_is_not_decoded(raw: bytes) -> None:
     with pytest.raises(DecodeError):
         decode_deep_txn(raw)
+
+
+@pytest.mark.parametrize(
+    ("fixed_size", "applied_as"),
+    [
+        (b"\x0d\x1a\x02ab", b"\x0a\x04\x1a\x02ab"),
+        (b"\x11\x12\x06\x0a\x04abcd", b"\x12\x08\x12\x06\x0a\x04abcd"),
+        (b"\x1a\x05\x25\x0a\0\x0a\0", b"\x1a\x06\x22\x04\x0a\0\x0a\0"),
+    ],
+)
+def test_a_fixed_size_field_passes_for_a_message_only_in_the_log(fixed_size, applied_as):
+    for _ in range(60):
+        fixed_size = message_field(2, message_field(4, fixed_size))
+        applied_as = message_field(2, message_field(4, applied_as))
+
+    with pytest.raises(DecodeError, match="wrong wire type"):
+        decode_deep_txn(fixed_size)
+    assert decode_txn(fixed_size).SerializeToString() == applied_as
