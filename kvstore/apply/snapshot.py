@@ -16,7 +16,7 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import accumulate
-from struct import Struct
+from struct import Struct, error
 
 from google_crc32c import extend
 
@@ -36,6 +36,7 @@ from kvstore.mvcc.long_values import (
     head_bytes_max,
     slices_of_format_1,
 )
+from kvstore.wire.protobuf import MalformedProtobuf
 
 VALUE_BYTES_MAX = 2 * GIB
 """The protobuf size limit.
@@ -277,7 +278,10 @@ class SnapshotBuilder:
         if self._version >= VALUES_ONCE:
             return value
         if tree in HEADS:
-            return abridged(value, self._head_bytes_max)
+            try:
+                return abridged(value, self._head_bytes_max)
+            except (IndexError, MalformedProtobuf) as problem:
+                raise CorruptSnapshot(f"a record of {tree.name} is malformed") from problem
         if tree is Tree.META and key == keyspace_meta.FORMAT:
             return self._format
         return value
@@ -323,6 +327,10 @@ class SnapshotBuilder:
         txn = self._backend.begin_read()
         try:
             applied, version = meta.applied(txn), meta.cluster_version(txn)
+            for name in (keyspace_meta.REVISION, keyspace_meta.COMPACT_REVISION):
+                keyspace_meta.get(txn, name, 0)  # every user of a snapshot reads these next
+        except error as problem:
+            raise CorruptSnapshot(f"a record of META is malformed: {problem}") from problem
         finally:
             txn.close()
         if version != self._version:

@@ -9,8 +9,8 @@ from kvstore.auth.store import AuthStore
 from kvstore.backend.memory_backend import MemoryBackend, MemoryWriteTxn
 from kvstore.backend.schema import Tree
 from kvstore.mvcc import authors
-from kvstore.server.restore.bolt_file import BoltFile, is_bolt_file
-from kvstore.server.restore.etcd_backup import adopt_auth
+from kvstore.server.restore.bolt_file import is_bolt_file
+from kvstore.server.restore.etcd_backup import adopt_auth, etcd_file
 
 
 class _AuthTxn(MemoryWriteTxn):
@@ -36,7 +36,7 @@ def auth_of(path: Path) -> AuthStore:
     check_digest(path, lambda _: None)
     backend = _AuthBackend()
     if is_bolt_file(path):
-        with BoltFile(path) as file:
+        with etcd_file(path) as file:
             txn = backend.begin_write()
             adopt_auth(txn, file)
             txn.commit()

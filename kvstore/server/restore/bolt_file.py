@@ -105,7 +105,7 @@ class BoltFile:
                 _, elements = self._elements(bucket[BUCKET.size :])
                 yield from elements
                 return
-            left = self._pages
+            left = min(self._pages, len(self._data) // self._page_bytes)
             waiting = [root]
             while waiting:
                 left -= 1

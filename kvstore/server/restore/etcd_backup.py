@@ -14,6 +14,7 @@ Source: etcd's server/storage/schema, and mvcc/kvstore.go for its restore.
 """
 
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from itertools import chain
 from pathlib import Path
 from struct import Struct
@@ -76,9 +77,16 @@ def fill_from_etcd(path: Path, backend: Backend, progress: Progress) -> Snapshot
         CorruptSnapshot: the backup is damaged.
         StorageFull: the disk does not have enough space.
     """
+    with etcd_file(path) as file:
+        return _fill(file, backend, progress)
+
+
+@contextmanager
+def etcd_file(path: Path) -> Iterator[BoltFile]:
+    """Open an etcd backup, and report malformed records in it as `CorruptSnapshot`."""
     with BoltFile(path) as file:
         try:
-            return _fill(file, backend, progress)
+            yield file
         except (DecodeError, MalformedProtobuf, UnicodeDecodeError) as problem:
             raise CorruptSnapshot(f"{path}: {problem}") from problem
         except (RootUserMissing, RootRoleMissing) as problem:
@@ -105,7 +113,7 @@ def summary_of_etcd(path: Path, progress: Progress) -> EtcdSummary:
     """
     crc, revision = 0, 0
     live: set[bytes] = set()
-    with BoltFile(path) as file:
+    with etcd_file(path) as file:
         for bucket in file.buckets:
             crc = google_crc32c.extend(crc, bucket)
             for key, value in file.items(bucket):
@@ -113,10 +121,7 @@ def summary_of_etcd(path: Path, progress: Progress) -> EtcdSummary:
                 progress(len(key) + len(value))
                 if bucket == b"key":
                     (revision, _), is_deletion = _revision(key)
-                    try:
-                        name = kv_pb2.KeyValue.FromString(value).key
-                    except DecodeError as problem:
-                        raise CorruptSnapshot(f"{path}: {problem}") from problem
+                    name = kv_pb2.KeyValue.FromString(value).key
                     if is_deletion:
                         live.discard(name)
                     else:
