@@ -12,7 +12,7 @@ unexport PYTHONSAFEPATH
 
 VENV := .venv
 BIN := $(VENV)/bin
-# Stamp files: what the environment has, named as in tools/make_environment.py. READY has all but DOCS.
+# Stamp files: what the environment has, named as in tools/make_environment.py. READY has all but DOCS and FUZZER.
 RUNS := $(VENV)/.runs
 EXTRAS := $(VENV)/.extras
 COMPILER := $(VENV)/.compiler
@@ -20,6 +20,7 @@ TEST_EXTRA := $(VENV)/.test
 TESTS := $(VENV)/.tests
 READY := $(VENV)/.ready
 DOCS := $(VENV)/.docs
+FUZZER := $(VENV)/.fuzzer
 SEEDS ?= 100
 CUTS ?= 1000
 DAMAGES ?= 1000
@@ -27,7 +28,7 @@ HISTORIES ?= 100000
 MINUTES ?= 1
 JOBS ?= 2
 # The tests that need only the CPU. All others mostly wait for real servers.
-CPU_BOUND_TESTS := tests/unit tests/property tests/simulation tests/perf
+CPU_BOUND_TESTS := tests/unit tests/property tests/simulation tests/perf tests/fuzz
 # The tests that run a second time with the fast paths disabled.
 SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.py \
   tests/conformance/test_any_request.py tests/conformance/test_every_rpc.py
@@ -55,7 +56,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster verify verify-acceptance compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak performance sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
+.PHONY: help cluster verify verify-acceptance compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak performance sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts fuzz kernel power-cuts small-disks damages backups webapp upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -67,7 +68,7 @@ help: ## Show this list
 MOVED := $(shell [ ! -e $(VENV)/.project ] || \
   { read -r root <$(VENV)/.project; [ "$$root" = "$$(pwd -P)" ]; } || echo moved)
 .PHONY: moved
-$(RUNS) $(EXTRAS) $(TEST_EXTRA) $(COMPILER) $(TESTS) $(READY) $(DOCS): $(VENV)/.%: pyproject.toml tools/make_environment.py $(MOVED)
+$(RUNS) $(EXTRAS) $(TEST_EXTRA) $(COMPILER) $(TESTS) $(READY) $(DOCS) $(FUZZER): $(VENV)/.%: pyproject.toml tools/make_environment.py $(MOVED)
 	@python=; needs="$$(command -v uv >/dev/null && echo venv || echo ensurepip)"; \
 	for candidate in $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11); do \
 	  if "$$candidate" -c "import sys, $$needs; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then \
@@ -237,6 +238,9 @@ mutants: $(READY) ## Apply each patch of tests/mutants to a copy, and report whi
 
 verdicts: $(READY) ## Compare the checker's verdicts with brute force (HISTORIES=100000)
 	@$(BIN)/python -m tests.property.test_check_oracle $(HISTORIES)
+
+fuzz: $(FUZZER) ## Fuzz our parsers with atheris, guided by coverage (MINUTES=1 for each target; ARGS=--help)
+	@$(BIN)/python -m tests.fuzz --minutes $(MINUTES) $(ARGS)
 
 kernel: $(READY) ## Test the C kernel on generated and damaged pages, under ASan and UBSan (ARGS=--help)
 	@$(BIN)/python -m tests.property.kernel_fuzz --sanitize $(ARGS)

@@ -34,6 +34,7 @@ PURPOSES = {
     "compiler": Purpose("mypyc", 35, "compiler"),
     "docs": Purpose("MkDocs", 30, "docs"),
     "tests": Purpose("what the tests need", 50, "tests", tuple(extras())),
+    "fuzzer": Purpose("atheris", 40, "fuzz", ("test",)),
     "lowest": Purpose("the oldest dependencies", 50, "tests", tuple(extras()), lower_bounds()),
     "ready": Purpose("the development tools", 80, "dev", tuple(extras())),
 }

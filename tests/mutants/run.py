@@ -23,7 +23,7 @@ from tempfile import TemporaryDirectory
 ROOT = Path(__file__).resolve().parents[2]
 SEEDS_MAX = 2000
 _PATCHES = Path(__file__).parent
-_COPIED = ("kvstore", "tests", "typings", "docs", "pyproject.toml", "README.md")
+_COPIED = ("kvstore", "tests", "tools", "typings", "docs", "pyproject.toml", "README.md")
 _FAILED_LINE = re.compile(r"^(?:FAILED|ERROR) ([^ \n]+)", re.MULTILINE)
 _BROKEN_LINE = re.compile(r"seed (\d+) breaks ([^:\n]*)")
 _RAN_LINE = re.compile(r"failed of (\d+)")

@@ -4,11 +4,15 @@ import subprocess
 
 import pytest
 
+from tests.fuzz.planted import planted_bug
+from tests.fuzz.targets import NAMES
 from tests.mutants.run import ROOT, Mutant, mutants
 
 
 @pytest.mark.needs("git")
-@pytest.mark.parametrize("mutant", mutants(), ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize(
+    "mutant", [*mutants(), *map(planted_bug, NAMES)], ids=lambda mutant: mutant.name
+)
 def test_the_patch_applies(mutant: Mutant) -> None:
     checked = subprocess.run(
         ["git", "apply", "--check", str(mutant.patch)],

@@ -46,7 +46,7 @@ from tests.support.rpc import kernel
 from tests.support.storage.keyspace import EVERYTHING
 from tools import build_kernel
 
-_TREES = (REVISIONS, KEYS, Tree.LONG_KEYS)
+TREES = (REVISIONS, KEYS, Tree.LONG_KEYS)
 _TAG = 0x12
 _TAIL_BYTES_MAX = 13
 _STEPS_MAX = 100_000
@@ -132,7 +132,9 @@ def _records(tree: Tree, bounds: tuple, options: dict, txn: Reader) -> object:
     return records, [value for some in slices for value in some]
 
 
-def _scans(generator: kernel.Generator, compacted: int, current: int, count: int) -> Iterator[Scan]:
+def scans_of(
+    generator: kernel.Generator, compacted: int, current: int, count: int
+) -> Iterator[Scan]:
     random = generator.random
     for _ in range(count):
         form = random.choice(("list", "field", "size"))
@@ -159,7 +161,7 @@ def intact(directory: Path, seed: int) -> str:
         backend, store = keyspace.backend, keyspace.store
 
         def compare(txn: Reader, current: int) -> None:
-            for scan in _scans(generator, store.compact_revision, current, 30):
+            for scan in scans_of(generator, store.compact_revision, current, 30):
                 kernel.use(backend, None)
                 expected = scan(txn)
                 for variant in (native, ShortSteps(native, Random(seed))):
@@ -182,7 +184,7 @@ def intact(directory: Path, seed: int) -> str:
 def _pages_of(txn: Reader, image: bytes, size: int) -> dict[str, list[int]]:
     """Return the pages of the trees that scans read, by kind."""
     kinds: dict[str, list[int]] = {"branch": [], "leaf": [], "overflow": []}
-    for tree in _TREES:
+    for tree in TREES:
         root, depth, *_ = txn.kernel_tree(tree).state
         numbers = [root] if depth else []
         for number in numbers:
@@ -208,10 +210,10 @@ def damaged(directory: Path, seed: int) -> str:
         generator.fill(keyspace, 300)
         backend, store = keyspace.backend, keyspace.store
         whole = {"reverse": False, "value_bytes_max": WHOLE}
-        scans = [*_scans(generator, store.compact_revision, store.revision, 10)]
+        scans = [*scans_of(generator, store.compact_revision, store.revision, 10)]
         scans += [partial(_range, RangeQuery(keys=EVERYTHING), store.revision, "field")]
         scans += [partial(_hash, store.revision, store.compact_revision)]
-        scans += [partial(_records, tree, (), whole) for tree in _TREES]
+        scans += [partial(_records, tree, (), whole) for tree in TREES]
         with closing(backend.begin_read()) as view:
             expected = [scan(view) for scan in scans]
             image, size = path.read_bytes(), view.kernel_tree(KEYS).file[2]
@@ -255,7 +257,7 @@ def hostile(directory: Path, seed: int) -> str:
     with kernel.opened(directory, native) as keyspace:
         generator.fill(keyspace, 300)
         with closing(keyspace.backend.begin_read()) as view:
-            trees = tuple(view.kernel_tree(tree).state for tree in _TREES)
+            trees = tuple(view.kernel_tree(tree).state for tree in TREES)
             size, image = view.kernel_tree(KEYS).file[2], (directory / DATA_FILE).read_bytes()
             kinds = _pages_of(view, image, size)
     used = [number for numbers in kinds.values() for number in numbers]
@@ -272,7 +274,7 @@ def hostile(directory: Path, seed: int) -> str:
             changed[number * size : (number + 1) * size] = page
             changed_sums[number] = google_crc32c.value(page)
         file = (changed, changed_sums, size)
-        for steps in _raw_scans(native, file, trees, keyspace.store.revision, random):
+        for steps in raw_scans(native, file, trees, keyspace.store.revision, random):
             try:
                 assert all(step < _STEPS_MAX for step, _ in enumerate(steps)), (
                     f"seed {seed}: endless"
@@ -309,7 +311,7 @@ def _malformed(page: bytes, used: list[int], random: Random) -> bytes:
     return bytes(changed[:size])
 
 
-def _raw_scans(
+def raw_scans(
     native: Native, file, trees, current: int, random: Random
 ) -> Iterator[Iterator[None]]:
     """Yield scans that call the kernel directly: its callers trust what has a valid checksum."""
@@ -354,21 +356,24 @@ def _raw_scans(
 CHECKS = {check.__name__: check for check in (intact, damaged, hostile, commits)}
 
 
-def _run_sanitized(arguments: list[str]) -> int:
+def sanitized(tree: Path, *flags: str) -> dict[str, str]:
+    """Build the kernel with the sanitizers; return the environment of a process that uses it."""
     asked = [*build_kernel.compiler(), "-print-file-name=libasan.so"]
     runtime = subprocess.run(asked, capture_output=True, text=True, check=True).stdout.strip()
     if not Path(runtime).is_absolute():
         sys.exit("the C compiler has no AddressSanitizer (Debian: gcc has it)")
+    return os.environ | {
+        kernel.EXTENSION: str(build_kernel.build(tree, (*_SANITIZERS, *_WARNINGS, *flags))),
+        "LD_PRELOAD": runtime,
+        "ASAN_OPTIONS": "detect_leaks=0",  # Python does not free everything when it exits
+        "PYTHONMALLOC": "malloc",  # so that the bounds of Python's objects are checked too
+    }
+
+
+def _run_sanitized(arguments: list[str]) -> int:
     with TemporaryDirectory() as tree:
-        extension = build_kernel.build(Path(tree), (*_SANITIZERS, *_WARNINGS))
-        environment = os.environ | {
-            kernel.EXTENSION: str(extension),
-            "LD_PRELOAD": runtime,
-            "ASAN_OPTIONS": "detect_leaks=0",  # Python does not free everything when it exits
-            "PYTHONMALLOC": "malloc",  # so that the bounds of Python's objects are checked too
-        }
         command = [sys.executable, "-m", __spec__.name, *arguments]
-        return subprocess.run(command, env=environment, check=False).returncode
+        return subprocess.run(command, env=sanitized(Path(tree)), check=False).returncode
 
 
 if __name__ == "__main__":

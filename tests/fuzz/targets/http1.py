@@ -1,0 +1,210 @@
+"""HTTP/1.1, WebSocket and the gateway's JSON, against http.client, wsproto and protobuf's JSON."""
+
+import json
+from http.client import HTTPResponse
+from io import BytesIO
+from random import Random
+from types import SimpleNamespace
+
+from google.protobuf import json_format
+from google.protobuf.message import DecodeError
+from wsproto.frame_protocol import FrameProtocol, Opcode
+
+from kvstore.rpc.call import StreamMethod, UnaryMethod
+from kvstore.rpc.gateway.handler import Gateway
+from kvstore.rpc.gateway.message_text import json_of
+from kvstore.rpc.gateway.protojson import dict_of, read_message
+from kvstore.rpc.gateway.requests import BodyLimits
+from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
+from kvstore.rpc.gateway.routes import ROUTES
+from kvstore.transport.http import HttpExchange
+from kvstore.wire.grpc.tallies import Tallies
+from kvstore.wire.http1 import Http1Connection, starts_http1
+from tests.fuzz.inputs import padded, segments, unless
+from tests.fuzz.messages import filled
+from tests.support.rpc.http2_pair import EchoStream
+from tests.support.storage.slices import finished
+from tests.unit.rpc.manual_scheduler import ManualScheduler
+
+PARSERS = (
+    "wire/http1.py",
+    "wire/websocket.py",
+    "transport/http.py",
+    *(
+        f"rpc/gateway/{name}.py"
+        for name in ("handler", "message_text", "protojson", "requests", "responses", "websocket")
+    ),
+)
+_BYTES_MAX = 9000
+_HANDSHAKE = (
+    b"GET /v3/watch HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+    b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+    b"Sec-WebSocket-Protocol: Bearer, t\r\nCookie: token=t\r\n\r\n"
+)
+_INTERNAL_ERROR = b'{"code":13,'
+
+
+class _Stream(EchoStream):
+    def message_received(self, message: bytes) -> None:
+        super().message_received(b"")  # a request is no valid response
+
+
+_METHODS = {
+    route.method: StreamMethod(_Stream)
+    if route.is_stream
+    else UnaryMethod(lambda call, _: call.reply(b""))
+    for route in ROUTES.values()
+}
+
+
+def _served(data: bytes, options: bytes) -> bytes:
+    """Drive a connection to the gateway as the listener does, and return its output."""
+    size, shutdown_at = padded(options, 2)
+    scheduler, output = ManualScheduler(), []
+
+    def flush() -> None:
+        output.append(connection.take())
+        connection.flushed()
+
+    access, limits = SimpleNamespace(is_on=False), BodyLimits(200, 3)
+    connection = Http1Connection(
+        Gateway(_METHODS, access, Tallies(), scheduler, trusts_certificates=False, limits=limits),
+        body_bytes_max=_BYTES_MAX,
+        header_bytes_max=_BYTES_MAX,
+        wake=lambda: scheduler.soon(flush),
+    )
+    for now, segment in enumerate([*segments(data, size), b""], 1):
+        connection.receive(segment, now)
+        if now == shutdown_at:
+            connection.begin_shutdown()
+        scheduler.settle()
+        connection.tick(now, stalled_timeout_s=2, idle_timeout_s=2)
+    assert connection.is_closing
+    connection.lost()
+    assert _INTERNAL_ERROR not in b"".join(output)
+    return b"".join(output)
+
+
+def requests(options: bytes, *parts: bytes) -> None:
+    """In each part, `LENGTH` becomes the length of the body."""
+    data = b"".join(
+        part.replace(b"LENGTH", b"%d" % len(part.partition(b"\r\n\r\n")[2])) for part in parts
+    )
+    starts_http1(data)
+    for output in (_served(data, options), HttpExchange({"/version": dict}).receive(data)):
+        if output.removeprefix(b"HTTP/1.1 100 Continue\r\n\r\n"):
+            _check_first_response(output, data.partition(b" ")[0].decode("latin-1"))
+
+
+def _check_first_response(output: bytes, method: str) -> None:
+    socket = SimpleNamespace(makefile=lambda _: BytesIO(output))
+    with HTTPResponse(socket, method=method) as response:
+        response.begin()
+        if response.getheader("content-type") == "application/json":
+            for line in response.read().splitlines():
+                json.loads(line)
+
+
+def _request_seeds():
+    def post(path: bytes, body: bytes, header: bytes = b"Content-Length: LENGTH") -> bytes:
+        return b"POST /v3/%b HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n%b" % (path, header, body)
+
+    chunked = b"Transfer-Encoding: chunked\r\nExpect: 100-continue"
+    yield [b"\0\0", post(b"kv/put", b'{"key":"YQ=="}'), post(b"watch", b"{} {}")]
+    yield [b"\x20\0", post(b"kv/range", b"2\r\n{}\r\n0\r\n\r\n", chunked)]
+    yield [b"\0\0", post(b"kv/txn", b'{"success":[{},{}]}'.ljust(_BYTES_MAX))]
+    yield [b"\0\0", b"GET /version?a HTTP/1.0\r\n\r\n"]
+    yield [b"\0\0", b"HEAD /v3beta/watch HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n0\r\n\r\n" % chunked]
+    yield [b"\0\0", _HANDSHAKE.replace(b"watch", b"kv/put"), _frame(b"\x81{}")]
+
+
+def websocket(options: bytes, *parts: bytes) -> None:
+    """A part is a frame without its length and mask."""
+    output = _served(_HANDSHAKE + b"".join(map(_frame, parts)), options)
+    client = FrameProtocol(client=True, extensions=[])
+    client.receive_bytes(output.partition(b"\r\n\r\n")[2])
+    for frame in client.received_frames():
+        if frame.opcode is Opcode.TEXT:
+            json.loads(frame.payload)
+
+
+def _frame(part: bytes) -> bytes:
+    size = len(part[1:])
+    length = bytes([0x80 | size]) if size < 126 else b"\xfe" + size.to_bytes(2)
+    return part[:1] + length + bytes(4) + part[1:]
+
+
+def _frame_seeds():
+    message = (b'\x01{"create_request":', b"\x89ping", b'\x80{"key":"YQ=="}}')
+    yield [b"\0\0", *message, b"\x82{}", b"\x88\x03\xe8bye"]
+    yield [b"\x70\2", *message, b"\x81{}".ljust(_BYTES_MAX)]
+
+
+def json_request(path: bytes, *parts: bytes) -> None:
+    """Both parsers find the same message, and ours accepts what the library writes."""
+    route = ROUTES.get(path.decode("latin-1"), ROUTES["/v3/kv/txn"])
+    text = b"".join(parts).decode(errors="ignore")
+    ours, expected, again = route.request(), route.request(), route.request()
+    if (end := unless(ValueError, finished, read_message(text, 0, ours))) is None:
+        return
+    finished(read_message(json.dumps(dict_of(ours)), 0, again))
+    assert again == ours
+    if unless(json_format.ParseError, json_format.Parse, text[:end], expected) is not None:
+        assert ours == expected or _loosely(dict_of(ours)) == _loosely(dict_of(expected))
+
+
+def _loosely(value: object) -> object:
+    """Round large integers: the library takes `1e18` through a float, unlike Go."""
+    if isinstance(value, dict):
+        return {name: _loosely(member) for name, member in value.items()}
+    if isinstance(value, list):
+        return list(map(_loosely, value))
+    return float(value) if isinstance(value, str) and value.lstrip("-").isdecimal() else value
+
+
+def _json_seeds():
+    for path, route in ROUTES.items():
+        if len(route.request.DESCRIPTOR.fields) > 1:
+            yield [path.encode(), json_of(filled(route.request(), Random(path), 2)).encode()]
+    yield [b"/v3/kv/range", b"{", b'"key":"-_8\\n",', b'"limit":1.5e3,', b'"sortOrder":1,"a":null}']
+
+
+def json_response(path: bytes, *parts: bytes) -> None:
+    """The parts are a message in protobuf, which is converted whole and in slices."""
+    route = ROUTES.get(path.decode("latin-1"), ROUTES["/v3/kv/range"])
+    if (message := unless(DecodeError, route.reply.FromString, b"".join(parts))) is None:
+        return
+    message.DiscardUnknownFields()
+    expected, raw = dict_of(message), message.SerializeToString()
+    assert json.loads(json_of(message)) == expected
+    scheduler, written, errors = ManualScheduler(), [], []
+    body = SimpleNamespace(unsent_bytes=0, write=written.append, end=lambda: None)
+    writer = JsonWriter(body, scheduler, lambda: None, errors.append)
+    writer.message(route.reply, len(raw))
+    for segment in segments(raw, SLICE_BYTES // 3):
+        writer.write(segment)
+        scheduler.settle()
+    writer.end()
+    scheduler.settle()
+    assert not errors
+    assert json.loads(b"".join(written)) == expected
+
+
+def _response_seeds():
+    for path, route in ROUTES.items():
+        if len(route.reply.DESCRIPTOR.fields) > 1:
+            yield [path.encode(), filled(route.reply(), Random(path)).SerializeToString()]
+    for size in (SLICE_BYTES - 20, SLICE_BYTES + 20):
+        for path, fields in (
+            ("/v3/kv/range", {"kvs": [{"key": b"k", "value": bytes(size)}]}),
+            ("/v3/auth/user/list", {"users": ["u" * size]}),
+        ):
+            yield [path.encode(), ROUTES[path].reply(**fields).SerializeToString(), b"\x12\0"]
+
+
+CHECKS = {
+    requests: _request_seeds,
+    websocket: _frame_seeds,
+    json_request: _json_seeds,
+    json_response: _response_seeds,
+}
