@@ -4,6 +4,7 @@ Those are the ones that change during a run, look like a process's identity, or 
 """
 
 import asyncio
+import functools
 import itertools
 import os
 import re
@@ -16,12 +17,16 @@ from collections.abc import Iterator
 from types import FrameType, ModuleType
 
 from kvstore.simulation.fakes.frames import is_application
-from kvstore.simulation.fakes.locks import AsyncModuleLock, ModuleLock
+from kvstore.simulation.fakes.locks import REAL_TYPES, AsyncModuleLock, Lock, ModuleLock
 from kvstore.simulation.fakes.loop import Process, VirtualLoop
 
 _RANDOM_ID = re.compile(r"(?=\d*[a-f])[0-9a-f]{8}")
 _OWN_LOCKS = ModuleLock, AsyncModuleLock
 _SHARED_LOCKS = threading.Semaphore, threading.Condition, asyncio.Semaphore, asyncio.Condition
+_LATE_LOCKS = Lock, *REAL_TYPES
+"""Assigned after their module was searched, so not replaced."""
+_CACHED_FUNCTION = type(functools.cache(int))
+"""It gives all workers one object, which may be a lock or a client."""
 _NAMES_MAX = 5
 
 
@@ -47,7 +52,7 @@ class SharedState:
             return
         for variable, value in _named_by(frame):
             name = f"what {variable} guards" if issubclass(type(value), _OWN_LOCKS) else variable
-            if issubclass(type(value), _OWN_LOCKS + _SHARED_LOCKS):
+            if issubclass(type(value), (_OWN_LOCKS, _SHARED_LOCKS, _LATE_LOCKS, _CACHED_FUNCTION)):
                 self._suspects.add(name)
             self._users[name].add(process)
             now = summary(value)

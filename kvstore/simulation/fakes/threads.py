@@ -99,9 +99,18 @@ def simulating() -> "ThreadLoop | None":
 
 def interrupt(ident: int) -> None:
     """Raise `Killed` in a real thread, as soon as it runs Python code."""
-    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(ident), ctypes.py_object(Killed))
+    _raise_in(ident)
+    if sys.version_info < (3, 12) and ident != threading.get_ident():
+        # A blocked thread leaves a flag of the whole interpreter set, on which a thread with a
+        # profiler spins forever. It is cleared when any thread receives its exception.
+        with contextlib.suppress(Killed):
+            _raise_in(threading.get_ident())
     if sys.platform != "win32" and ident == threading.main_thread().ident:
         signal.pthread_kill(ident, signal.SIGURG)  # ends a system call, if it has a handler
+
+
+def _raise_in(ident: int) -> None:
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(ident), ctypes.py_object(Killed))
 
 
 class Waiters:

@@ -118,7 +118,7 @@ def meets_goal(searches):
 
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.bugs", description=__doc__)
-    parser.add_argument("names", nargs="*", help="programs, by module name; by default all")
+    parser.add_argument("names", nargs="*", help="by module name; by default all but the unseen")
     parser.add_argument("--part", choices=list(PARTS), help="only this part")
     parser.add_argument("--only", choices=["bugs", "twins"], help="only these versions")
     parser.add_argument("--searches", type=int, default=3, help="searches in each version")
@@ -128,10 +128,12 @@ def main():
         parser.error(f"no such program: {', '.join(sorted(unknown))}")
     if overrides := {"KVSTORE_SEEDS", "KVSTORE_REPLAY"} & os.environ.keys():
         parser.error(f"the benchmark measures the defaults: unset {', '.join(sorted(overrides))}")
+    # The unseen programs predict the score on new ones only while no change is judged by them.
+    routine = [name for name, program in PROGRAMS.items() if program.part != "unseen"]
     jobs = [
         (name, is_fixed)
         for is_fixed in {"bugs": [False], "twins": [True], None: [False, True]}[chosen.only]
-        for name in chosen.names or PROGRAMS
+        for name in chosen.names or (PROGRAMS if chosen.part else routine)
         if chosen.part in (None, PROGRAMS[name].part)
         for _ in range(chosen.searches)
     ]

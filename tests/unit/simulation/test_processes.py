@@ -1,6 +1,7 @@
 """A worker has what a process on its own host has: tasks, ports, pools, locks and an identity."""
 
 import asyncio
+import functools
 import os
 import platform
 import socket
@@ -174,6 +175,26 @@ def test_a_semaphore_and_what_a_lock_guards_are_reported_as_shared():
 
     run = simulate(lambda world: world.run(job, job), members=1, detect_real_clocks=True)
     assert run.shared_state == [f"{__name__}.SEATS", f"what {__name__}.ASYNC_LOCK guards"]
+
+
+LATE_LOCK = None
+
+
+@functools.cache
+def cached_lock():
+    return threading.Lock()
+
+
+def test_locks_that_are_created_on_first_use_are_reported_as_shared_in_every_run():
+    def job():
+        global LATE_LOCK  # noqa: PLW0603
+        LATE_LOCK = LATE_LOCK or threading.Lock()
+        with cached_lock(), LATE_LOCK:
+            time.sleep(1)
+
+    for _ in range(2):
+        run = simulate(lambda world: world.run(job, job), members=1, detect_real_clocks=True)
+        assert run.shared_state == [f"{__name__}.LATE_LOCK", f"{__name__}.cached_lock"]
 
 
 def test_a_coroutine_does_not_leave_a_busy_pool_without_waiting():

@@ -412,3 +412,16 @@ def test_a_bad_limit_is_explained(monkeypatch):
     monkeypatch.setenv(STUCK_VARIABLE, "soon")
     with pytest.raises(ValueError, match="positive number of seconds"):
         simulate(lambda world: None)
+
+
+@pytest.mark.slow
+def test_a_lock_from_before_the_run_is_reported_while_real_clocks_are_detected(monkeypatch):
+    monkeypatch.setenv(STUCK_VARIABLE, "1")
+    lock = threading.Lock()
+
+    def job():
+        with lock:
+            time.sleep(1)
+
+    run = simulate(lambda world: world.run(job, job), members=1, detect_real_clocks=True)
+    assert "a lock or a queue from before the run" in str(run.error)
