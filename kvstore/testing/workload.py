@@ -28,6 +28,7 @@ Option = TypeVar("Option")
 
 KEY_COUNT = 12
 VARIANTS = 12
+_LOCK_TRIES = 4
 SHORT_TTL_S = 2
 LONG_TTL_S = 60
 _LOCKS = 2
@@ -195,9 +196,9 @@ class Actor:
         """Put the actor's own key on the current lease."""
         self._client().put(f"{self._root}l/{self._name}", self._new_value(), lease=self._lease)
 
-    def renew(self) -> bool:
-        """Renew the current lease, and return whether it still exists."""
-        return self._client().keep_alive_once(self._lease) > 0
+    def renew(self, lease: int = 0) -> bool:
+        """Renew a lease, by default the current one, and return whether it still exists."""
+        return self._client().keep_alive_once(lease or self._lease) > 0
 
     def _need_lease(self, action: Action) -> None:
         if not self._lease or self._is_revoked:
@@ -248,7 +249,9 @@ class Actor:
     def _do_lock(self, action: Action) -> None:
         self._do_unlock(action)
         self._need_lease(action)
-        self.lock(action.key)
+        for _ in range(_LOCK_TRIES):
+            if self.lock(action.key):
+                break
 
     def _do_unlock(self, _: Action) -> None:
         if self._held is not None:

@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from kvstore.testing.chaos import Fault, FaultKind
 from kvstore.testing.stateful import NotConsistent, NotDecided
 from kvstore.testing.verify import CannotVerify, Verification, verify
 from kvstore.testing.verify.scripts import Line, Script
+from kvstore.testing.workload import Actor
 from kvstore.wire.pb import rpc_pb2 as pb
 from kvstore.wire.pb import rpc_pb2_grpc
 from tests.support.clients.wrong_stores import DEFECTS, Defect, Proxy, wrong_store
@@ -83,6 +85,22 @@ def store() -> Iterator[Cluster]:
 
 def test_every_guarantee_holds_on_simulated_members() -> None:
     run(SimulatedMembers(3), f"{TOUR}, short_lease 0 0", programs=1).require()
+
+
+def test_a_lease_is_renewed_although_its_program_outlasts_it(monkeypatch) -> None:
+    renewals, renew = [], Actor.renew
+    monkeypatch.setattr(Actor, "renew", lambda *given: renewals.append(renew(*given)))
+    monkeypatch.setattr(Actor, "_do_get", lambda *_: time.sleep(0.4))
+    run(SimulatedMembers(1), "short_lease 0 0" + ", get 0 0" * 10, programs=1)
+    assert renewals == [True]
+
+
+def test_leases_that_are_renewed_while_the_leader_is_paused_last() -> None:
+    actions = ", ".join(f"c{client} short_lease 0 1" for client in (0, 1, 2) * 6)
+    actions += ", c0 get 0 0, c1 get 0 0, c2 get 0 0" * 30
+    given = program(actions, Fault(kind=FaultKind.PAUSE, member=0))
+    result = verify(SimulatedMembers(3), faults=True, replay=given, programs=1, directory="out")
+    assert {"lease safety", "lease expiry"} <= rows(result, Verdict.HOLDS), result.text
 
 
 def test_generated_programs_with_faults_accuse_no_simulated_member() -> None:
@@ -173,6 +191,12 @@ def test_a_defect_violates_its_guarantee(store: Cluster, name: str) -> None:
     assert DEFECTS[name].guarantee in rows(result, Verdict.VIOLATED), result.text
     with pytest.raises(NotConsistent):
         result.require()
+
+
+def test_a_suspicion_is_confirmed_although_the_time_is_up(store: Cluster) -> None:
+    with wrong_store(store.endpoints[0], DEFECTS["undoes_a_write"], chance=1) as proxy:
+        result = run(proxy.endpoint, "put 0 0, get 0 0", programs=None, seconds=0.001)
+    assert (result.verdict, result.programs) == (Verdict.VIOLATED, 2), result.text
 
 
 def test_the_command_shrinks_a_failure_and_prints_its_replay(store: Cluster) -> None:

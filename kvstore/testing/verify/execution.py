@@ -3,7 +3,8 @@
 import contextlib
 import threading
 import time
-from collections.abc import Iterator
+from collections import deque
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -32,6 +33,9 @@ _TIMEOUT_IN_FAULT_S = 1.0
 _FAILURES_MAX = 3
 """Without a fault, a client gives up after so many requests without a response."""
 _POLL_S = 0.25
+_UNRENEWED_ONE_IN = 6
+
+_Step = tuple[float, Callable[[], object]]
 
 
 def execute(script: Script, store: Store) -> Recording:
@@ -54,6 +58,7 @@ class _Execution:
         self._client = RecordingClient(store.client, self._recorder, "main")
         self._actors = [self._actor(number) for number in range(CLIENTS)]
         self._stopping = threading.Event()
+        self._healed = threading.Event()
         self._troubles: list[str] = []
         self._has_timed_out = False
 
@@ -119,20 +124,44 @@ class _Execution:
                 running = [threads.submit(self._run_client, number) for number in range(CLIENTS)]
                 if self._script.fault is not None:
                     self._suffer(self._script.fault)
+                self._healed.set()
                 for client in running:
                     client.result()
             finally:
                 self._stopping.set()
+                self._healed.set()
+
+    def _steps(self, number: int) -> Iterator[_Step]:
+        """Yield what a client does, and when: its actions, and renewals of most short leases.
+
+        A renewal goes before the remaining actions, or a slow store's leases would run out first.
+        It waits for the end of a fault, unless its action has another variant than 0.
+        """
+        actor, began = self._actors[number], time.monotonic()
+        actions = [line.action for line in self._script.lines if line.client == number]
+        renewals: deque[_Step] = deque()
+        after_fault: list[_Step] = []
+        for place, action in enumerate(actions):
+            while renewals and renewals[0][0] <= time.monotonic():
+                yield renewals.popleft()
+            due = began + (_PACED_S * place / len(actions) if self._script.fault else 0.0)
+            granted = len(actor.short_leases)
+            yield due, partial(actor.perform, action)
+            if len(actor.short_leases) > granted and (granted + 1) % _UNRENEWED_ONE_IN:
+                renew = partial(actor.renew, actor.short_leases[-1])
+                queue = after_fault if self._script.fault and not action.variant else renewals
+                queue.append((time.monotonic() + SHORT_TTL_S / 2, renew))
+        yield from renewals
+        self._healed.wait()
+        yield from after_fault
 
     def _run_client(self, number: int) -> None:
-        actions = [line.action for line in self._script.lines if line.client == number]
-        is_calm, failures, began = self._script.fault is None, 0, time.monotonic()
-        for place, action in enumerate(actions):
-            due = began if is_calm else began + _PACED_S * place / len(actions)
+        is_calm, failures = self._script.fault is None, 0
+        for due, step in self._steps(number):
             if self._stopping.wait(max(due - time.monotonic(), 0)):
                 return
             try:
-                self._actors[number].perform(action)
+                step()
             except FATAL:
                 raise
             except RpcError as error:  # it is in the history
@@ -154,16 +183,13 @@ class _Execution:
         self._recorder.end(band)
 
     def _await_expiries(self) -> None:
-        """Renew most short leases halfway through, and wait until the keys of all are gone."""
+        """Wait until the keys of all short leases are gone."""
         leases = [lease for actor in self._actors for lease in actor.short_leases]
         if not leases:
             return
         store, keys = self._store, prefix(f"{self._root}short/")
         operations = self._recorder.history().operations
         grants = [o for o in operations if o.kind == "grant" and lease_of(o) in leases]
-        time.sleep(max(grants[0].invoked + SHORT_TTL_S / 2 - self._recorder.now(), 0))
-        for lease in leases[len(leases) // 6 :]:
-            store.persist(partial(self._client.keep_alive_once, lease))
         ttl_s = max(ttl_of(grant) or 0 for grant in grants)  # a store may raise it
         wait_until(
             lambda: not store.persist(lambda: self._client.range(keys, count_only=True)).count,

@@ -22,7 +22,7 @@ _KINDS = [kind for kind, weight in _WEIGHTS.items() for _ in range(weight)]
 _LINES = (120, 200)
 _BATCH = 6
 """One program of each batch waits for leases to expire, which takes as long as all the others."""
-_SHORT_LEASES = tuple(Line(client, Action(Kind.SHORT_LEASE)) for client in range(CLIENTS)) * 6
+_SHORT_LEASES = tuple(Line(client, Action(Kind.SHORT_LEASE)) for client in range(CLIENTS)) * 10
 _SETTINGS = hypothesis.settings(
     max_examples=_BATCH + 1,
     phases=[hypothesis.Phase.generate],

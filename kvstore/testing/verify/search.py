@@ -26,6 +26,7 @@ from kvstore.testing.verify.scripts import Script, shrunk
 from kvstore.testing.verify.store import Store, opened
 
 PROGRAM_FILE = "program.json"
+_CONFIRMATIONS = 3
 _PROGRESS_S = 5.0
 _TRIES = 4
 """How often a smaller program may pass on real members before it is dropped."""
@@ -162,7 +163,11 @@ class _Search:
     def explore(self, scripts: Iterable[Script], seconds: float | None) -> None:
         began = said = time.monotonic()
         for script in scripts:
+            had_suspicion = self._has_suspicion
             may_go_on = self._try(script)
+            if seconds is not None and self._has_suspicion and not had_suspicion:
+                # The time may run out before another program does what this one did.
+                may_go_on = all(self._try(script) for _ in range(_CONFIRMATIONS))
             now = time.monotonic()
             if not may_go_on or (seconds is not None and now - began >= seconds):
                 return
