@@ -123,30 +123,32 @@ def _changes_max(kind: int, request: bytes, compared: list[KeyRange]) -> int | N
     if kind == OperationKind.PUT:
         return None if rpc_pb2.PutRequest.FromString(request).ignore_value else 1
     if kind == OperationKind.TXN:
-        txn = decode_txn(request)
-        steps = max(len(txn.compare), len(txn.success), len(txn.failure))
-        if steps > _TXN_STEPS_MAX or not _is_short_txn(txn):
-            return None
-        compared += [
-            KeyRange.of(test.key, test.range_end) for test in txn.compare if test.range_end
-        ]
-        return steps
+        return _txn_steps(decode_txn(request), compared)
     if kind == OperationKind.LEASE_CHECKPOINT:
         return records_written(request)
     return 1 if kind in _SHORT_KINDS else None
 
 
-def _is_short_txn(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether it has no range compare of values, range delete, `ignore_value` or nesting.
+def _txn_steps(request: rpc_pb2.TxnRequest, compared: list[KeyRange]) -> int | None:
+    """Bound the steps of a transaction and of those nested in it; None if it is not short.
 
-    Range reads do not matter, because they are deferred until after the commit.
+    It is not with many steps, a range compare of values, a range delete or `ignore_value`. Range
+    reads do not matter, because they are deferred until after the commit.
     """
-    if any(test.range_end and test.target == rpc_pb2.Compare.VALUE for test in request.compare):
-        return False
-    return not any(
-        operation.request_delete_range.range_end
-        or operation.request_put.ignore_value
-        or operation.HasField("request_txn")
-        for branch in (request.success, request.failure)
-        for operation in branch
-    )
+    steps, pending = 0, [request]
+    while pending:
+        txn = pending.pop()
+        steps += max(len(txn.compare), len(txn.success), len(txn.failure))
+        if steps > _TXN_STEPS_MAX:
+            return None
+        for test in txn.compare:
+            if test.range_end:
+                if test.target == rpc_pb2.Compare.VALUE:
+                    return None
+                compared.append(KeyRange.of(test.key, test.range_end))
+        for operation in (*txn.success, *txn.failure):
+            if operation.request_delete_range.range_end or operation.request_put.ignore_value:
+                return None
+            if operation.HasField("request_txn"):
+                pending.append(operation.request_txn)
+    return steps

@@ -23,7 +23,7 @@ def entry_of(*operations: tuple[int, bytes]) -> bytes:
     return encode_entry([batch, batch])
 
 
-def txn_of(*requests: Message) -> bytes:
+def txn_of(*requests: Message | bytes) -> bytes:
     txn = rpc_pb2.TxnRequest()
     for request in requests:
         operation = txn.failure.add()
@@ -32,7 +32,7 @@ def txn_of(*requests: Message) -> bytes:
         elif isinstance(request, rpc_pb2.DeleteRangeRequest):
             operation.request_delete_range.CopyFrom(request)
         else:
-            operation.request_txn.SetInParent()
+            operation.request_txn.MergeFromString(request)
     return txn.SerializeToString()
 
 
@@ -41,6 +41,7 @@ SHORT = {
     "a simple put": (OperationKind.SIMPLE_PUT, PUT.SerializeToString()),
     "a delete": (OperationKind.DELETE_RANGE, DELETE.SerializeToString()),
     "a transaction": (OperationKind.TXN, txn_of(PUT, DELETE)),
+    "a transaction in a transaction": (OperationKind.TXN, txn_of(DELETE, txn_of(DELETE))),
     "a compaction": (OperationKind.COMPACT, b""),
     "the end of a lease": (OperationKind.LEASE_REVOKE, b""),
     "the end of a lease's time": (OperationKind.LEASE_EXPIRE, b""),
@@ -58,7 +59,8 @@ LONG = {
     ),
     "a delete of a range": (OperationKind.DELETE_RANGE, DELETE_ALL.SerializeToString()),
     "a transaction that deletes a range": (OperationKind.TXN, txn_of(PUT, DELETE_ALL)),
-    "a transaction in a transaction": (OperationKind.TXN, txn_of(PUT, rpc_pb2.TxnRequest())),
+    "a nested delete of a range": (OperationKind.TXN, txn_of(PUT, txn_of(DELETE_ALL))),
+    "many nested steps": (OperationKind.TXN, txn_of(*[txn_of(*[DELETE] * 4)] * 4)),
 }
 
 
@@ -71,6 +73,11 @@ def test_an_entry_that_may_take_long_is_not_short(name: str, *, is_of_user: bool
     assert (read_short(entry_of((kind, payload))) is not None) == (name in SHORT)
     after_a_put = entry_of(SHORT["a simple put"], (kind, payload))
     assert (read_short(after_a_put) is not None) == (name in SHORT)
+
+
+def test_the_changes_of_nested_transactions_count() -> None:
+    entry = entry_of((OperationKind.TXN, txn_of(*[txn_of(*[DELETE] * 3)] * 3)))
+    assert read_short(entry).changes >= 2 * 3 * 3
 
 
 def test_an_entry_without_operations_is_short() -> None:
