@@ -164,6 +164,7 @@ def _read(
         dropped.insert(0, directory / tail.name)
         segments.pop()
         tail = segments[-1]
+        _check_not_empty(directory, tail)
         tail_length = tail_until = HEADER_BYTES + tail.capacity
     notes = []
     if tail_until > HEADER_BYTES + tail.used or dropped:
@@ -235,6 +236,12 @@ def _check_not_cut(directory: Path, tail: Segment, *, zeros_from: int, file_byte
     is_end_left = zeros_from == HEADER_BYTES + tail.used < file_bytes
     if file_bytes < HEADER_BYTES + tail.capacity and not is_end_left:
         raise CorruptWal(f"{directory / tail.name}: offset {file_bytes}: the file was cut short")
+
+
+def _check_not_empty(directory: Path, segment: Segment) -> None:
+    """Only the newest segment can lack its state record."""
+    if segment.used == 0:
+        raise CorruptWal(f"{directory / segment.name}: empty, though another segment follows")
 
 
 def _check_never_completed(directory: Path, segment: Segment) -> None:
