@@ -33,7 +33,7 @@ class Run:
     """The run of one target. The engine ends without cleaning up, so it works in `scratch`."""
 
     def __init__(self, name: str, scratch: Path) -> None:
-        self._name = name
+        self._name, self._target = name, Target(name)
         self._scratch = scratch
         self._directory = ROOT / "build" / "fuzz" / name
         self._environment = _instrumented_kernel(scratch) if name == "kernel" else dict(os.environ)
@@ -82,9 +82,9 @@ class Run:
 
     def _coverage(self) -> str:
         if self._name == "kernel":
-            files = reach.c_lines(Target(self._name), self._scratch)
+            files = reach.c_lines(self._target, self._scratch)
         else:
-            files = reach.python_lines(Target(self._name), self._directory)
+            files = reach.python_lines(self._target, self._directory)
         report = [f"{file}: of {count}, {missing}\n" for file, (count, missing) in files.items()]
         (self._directory / "unreached.txt").write_text("".join(report))
         lines = sum(count for count, _ in files.values())

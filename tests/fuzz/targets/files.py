@@ -37,7 +37,7 @@ from tests.fuzz.inputs import padded, patched, segments, unless
 from tests.support.storage.keyspace import Keyspace
 
 PARSERS = (
-    *(f"wal/{name}.py" for name in ("record", "recovery", "segment", "segment_reader")),
+    *(f"wal/{name}.py" for name in ("record", "recovery", "segment", "*_reader")),
     *(f"apply/{name}.py" for name in ("backup_file", "snapshot")),
     *(f"backup/{name}.py" for name in ("contents", "envelope", "names")),
     *(f"server/restore/{name}.py" for name in ("auth_reader", "bolt_file", "etcd_backup")),
@@ -71,6 +71,9 @@ def wal(*parts: bytes) -> None:
         )
         with closing(opened):
             assert (found.base, found.entries, found.term) == (log.base, log.entries, term)
+            for position, entry in enumerate(log.entries):
+                reread = opened.begin_read(entry.log_index, log.last_index, 100).run()
+                assert reread == log.entries[position:][: max(len(reread), 1)]
             opened.append_hard_state(7, 0)
             opened.sync()
 
@@ -118,6 +121,7 @@ def _wal_seeds():
     yield [*first, *second, state(RecordType.RESET, 9, 2)]
     yield [*first, _LOSS, *second, part(RecordType.ENTRY, 3, b"d" * HEADER_BYTES)]
     yield [*first, _DAMAGE + b"\xa0\x10torn", *second]
+    yield [*first, entries[2], _SEGMENT, state(RecordType.STATE, 1, 3), first[-1], entries[2]]
     yield [*first, _HEADER_PATCH + b"\x08\0\1"]
 
 
@@ -311,6 +315,15 @@ def _page_seeds():
     for value in (b"value", b"v" * 1400):  # the long ones need a branch
         file = _bolt_file_of(tuple(_etcd_records(3, value)))
         yield [page.rstrip(b"\0") + bytes(8) for page in segments(file, bolt_writer.PAGE_BYTES)]
+    root = bolt_file.BUCKET.pack(2, 0)
+    fields = (bolt_file.MAGIC, bolt_file.VERSION, bolt_writer.PAGE_BYTES, 0, root, 0, 3, 0, 0)
+    inline = bolt_file.BUCKET.pack(0, 0) + _leaf(b"term", bytes(8))  # which we never write
+    yield [bytes(bolt_file.PAGE.size) + bolt_file.META.pack(*fields), b"", _leaf(b"meta", inline)]
+
+
+def _leaf(key: bytes, value: bytes) -> bytes:
+    element = bolt_file.LEAF.pack(0, bolt_file.LEAF.size, len(key), len(value))
+    return bolt_file.PAGE.pack(2, bolt_file.IS_LEAF, 1, 0) + element + key + value
 
 
 CHECKS = {

@@ -113,6 +113,8 @@ def _request_seeds():
     yield [b"\0\0", post(b"kv/put", b'{"key":"YQ=="}'), post(b"watch", b"{} {}")]
     yield [b"\x20\0", post(b"kv/range", b"2\r\n{}\r\n0\r\n\r\n", chunked)]
     yield [b"\0\0", post(b"kv/txn", b'{"success":[{},{}]}'.ljust(_BYTES_MAX))]
+    yield [b"\0\0", post(b"kv/txn", b'{"success":[{},{},{},{}]}')]
+    yield [b"\0\0", post(b"kv/put", b'{"key":"%b"}' % (b"A" * 300))]
     yield [b"\0\0", b"GET /version?a HTTP/1.0\r\n\r\n"]
     yield [b"\0\0", b"HEAD /v3beta/watch HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n0\r\n\r\n" % chunked]
     yield [b"\0\0", _HANDSHAKE.replace(b"watch", b"kv/put"), _frame(b"\x81{}")]
@@ -149,7 +151,7 @@ def json_request(path: bytes, *parts: bytes) -> None:
         return
     finished(read_message(json.dumps(dict_of(ours)), 0, again))
     assert again == ours
-    if unless(json_format.ParseError, json_format.Parse, text[:end], expected) is not None:
+    if unless(json_format.ParseError, json_format.Parse, text[:end], expected, True) is not None:
         assert ours == expected or _loosely(dict_of(ours)) == _loosely(dict_of(expected))
 
 
@@ -167,6 +169,9 @@ def _json_seeds():
         if len(route.request.DESCRIPTOR.fields) > 1:
             yield [path.encode(), json_of(filled(route.request(), Random(path), 2)).encode()]
     yield [b"/v3/kv/range", b"{", b'"key":"-_8\\n",', b'"limit":1.5e3,', b'"sortOrder":1,"a":null}']
+    for member in (b'"version":"1",', b'"lease":null,', b'"a":NaN,'):
+        yield [b"/v3/kv/txn", b'{"compare":[{', member, b'"value":"YQ"', b"}]}"]
+    yield [b"/v3/kv/txn", b'{"success":[{"requestTxn":' * 45, b"{}", b"}]}" * 45]
 
 
 def json_response(path: bytes, *parts: bytes) -> None:

@@ -132,6 +132,7 @@ _HEADS = (
     grpc_headers("/test.Echo/Stream"),
     grpc_headers("/test.Echo/Other", ("content-length", "7")),
     http_headers("/health?a", "POST"),
+    [(":method", "CONNECT"), (":authority", "test"), ("content-type", "application/grpc")],
 )
 _CONTROLS = (
     _part(SETTINGS, 0, 0, bytes.fromhex("0004 00000003 0001 00000040 0005 00004000")),

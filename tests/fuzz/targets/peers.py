@@ -93,12 +93,12 @@ def link(options: bytes, *parts: bytes) -> None:
 
 
 def _link_seeds():
-    traffic = (b"\0\1first", b"\xff\0\1", b"\0\0last")
+    traffic = (b"\0\1first", b"\xff\0\2", b"\0\0last")
     old, new = (_session(_PEER, 1, v).data_to_send() for v in (FIRST_VERSION, HISTORIES))
     start, history = FRAME.size - 2, b"\xff\0\x0bours"
     yield [b"\0\7", old[start:], *traffic]
     yield [b"\0\7", new[start:], history, *traffic]
-    yield [b"\1\7", history, new[start:], b"\xff\0\7", *traffic, b"\xff\0\2", b"\xff\0\4\1"]
+    yield [b"\1\7", history, new[start:], b"\xff\0\7", *traffic, b"\xff\0\3", b"\xff\0\4\1"]
     yield [b"\0\7", b"\xff\0\x09{}", b"\xff\0" + session.DESCRIBE_REQUEST]
 
 
