@@ -23,8 +23,9 @@ from google_crc32c import extend
 from kvstore.apply import meta
 from kvstore.backend import schema
 from kvstore.backend.backend import KEY_BYTES_MAX, Backend, ReadTxn
+from kvstore.backend.pieces import RECORD_KEY_BYTES
 from kvstore.backend.schema import Tree
-from kvstore.base.cluster_version import FIRST_VERSION, NEWEST_VERSION, VALUES_ONCE
+from kvstore.base.cluster_version import FIRST_VERSION, NEWEST_VERSION, PIECES, VALUES_ONCE
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, LogIndex, Term
 from kvstore.base.limits import GIB, KIB
@@ -253,6 +254,7 @@ class SnapshotBuilder:
         if self._cluster_id not in {None, head.cluster_id}:
             raise CorruptSnapshot(f"of cluster {head.cluster_id:x}, not {self._cluster_id or 0:x}")
         self._head = head
+        self._backend.splits_values = self._version >= PIECES
 
     def _add_items(self, body: bytes) -> None:
         self._item_bytes += len(body)
@@ -312,6 +314,8 @@ class SnapshotBuilder:
         tree, count = self._missing[0]
         if key <= self._last_key:
             raise CorruptSnapshot(f"keys of {tree.name} out of order")
+        if len(key) != RECORD_KEY_BYTES and tree is schema.REVISIONS and self._version >= PIECES:
+            raise CorruptSnapshot(f"a revision of {len(key)} bytes")
         self._items += 1
         if count > 1:
             self._missing[0] = (tree, count - 1)

@@ -49,6 +49,7 @@ from kvstore.base.cluster_version import (
     AUTHORS,
     HISTORIES,
     LEASE_CHECKPOINTS,
+    PIECES,
     REQUEST_IDS,
     VALUES_ONCE,
 )
@@ -93,6 +94,7 @@ class StateMachine:
         try:
             self.cluster_version = meta.require_supported(meta.cluster_version(stored))
             """As of the last committed transaction."""
+            backend.splits_values = self.cluster_version >= PIECES
             self.lessor = Lessor.load(stored)
             self.alarms = Alarms(stored)
             self.receipts = Receipts(stored)
@@ -235,6 +237,7 @@ class ApplyTxn:
         if self._cluster_version != machine.cluster_version:
             machine.cluster_version = self._cluster_version
             machine.store.set_format(VERSIONED_FORMAT)
+            machine.backend.splits_values = self._cluster_version >= PIECES
         result.changes = self._writer.changes()
         result.counts = self._writer.counts
         self._short = self._long = None

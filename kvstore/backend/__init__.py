@@ -11,8 +11,8 @@ Internal: not part of the public API.
   the help of `freelist`. `page_sums` covers a checkpoint, and `checked_copy` a defragmentation.
   `kernel_tree` hands a tree to the C kernel, which does the same reads faster. `damage` marks a
   keyspace in which a checksum was wrong.
-* **Tuning:** `freelist_throttle` keeps LMDB's search for free pages short, and `prefetch` decides
-  what is read into the page cache ahead of use.
+* **Tuning:** `pieces` and `freelist_throttle` keep LMDB's search for free pages short, and
+  `prefetch` decides what is read into the page cache ahead of use.
 * **Disk space:** `footprint` bounds the pages that a transaction needs, `budget` finds them in the
   freelist or at the end of the file, `file_space` allocates and releases blocks there, and
   `disk_space` wraps the system calls, and `address_space` sizes the map.

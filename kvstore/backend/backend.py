@@ -159,6 +159,12 @@ class Checkpoint(Protocol):
 class Backend(Protocol):
     """A set of ordered trees, with one writer and any number of readers."""
 
+    splits_values: bool
+    """Whether later transactions may append long values to REVISIONS in `pieces`.
+
+    Only a keyspace with checksums does. Its keys in that tree must then have 16 bytes.
+    """
+
     def begin_read(self) -> ReadTxn:
         """Return a view of all commits so far, which does not change until it is closed.
 

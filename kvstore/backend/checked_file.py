@@ -21,6 +21,7 @@ from kvstore.backend.freelist import FIRST_PAGE, Freelist
 from kvstore.backend.lmdb_file import META_BYTES, Meta, parse_meta
 from kvstore.backend.lmdb_page import HEADER_BYTES, NO_PAGE, Root, child_at, key_at, node_count
 from kvstore.backend.page_sums import PageSums, read_pages, sums_in_use, wrong_checksum
+from kvstore.backend.pieces import PIECE_KEY_BYTES, piece_key
 from kvstore.backend.replaced_pages import slack_in, verify_replaced
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable, MemberFailed
@@ -128,20 +129,24 @@ class CheckedFile:
             branch = self._branches[number] = Branch(self.page(number))
         return branch
 
-    def get(self, root: Root, key: bytes) -> bytes | None:
+    def get(self, root: Root, key: bytes, *, has_pieces: bool) -> bytes | None:
         """Return the value at `key` in a tree that is not empty, or None."""
         if (native := self.native) is not None:
             if len(self._branch_pages) >= _BRANCHES_MAX:
                 self._branch_pages.clear()
             try:
-                return native.get(self.for_kernel, self._branch_pages, root.page, root.depth, key)
+                return native.get(
+                    self.for_kernel, self._branch_pages, root.page, root.depth, key, has_pieces
+                )
             except native.PageError as error:
                 raise self.blame(error) from error
         leaf = self.leaf_of(root, key)
         index = lmdb_page.search(leaf, key, 0)
         if index == node_count(leaf) or key_at(leaf, index) != key:
             return None
-        return self.value(leaf, index)
+        if not has_pieces:
+            return self.value(leaf, index)
+        return None if len(key) == PIECE_KEY_BYTES else self.whole_value(root, leaf, index)
 
     def leaf_of(self, root: Root, key: bytes) -> bytes:
         """Return the leaf that would hold `key`, in a tree that is not empty."""
@@ -160,6 +165,20 @@ class CheckedFile:
         parts = [self.page(first + page) for page in range(last // self._size + 1)]
         parts[-1] = parts[-1][: last % self._size + 1]
         parts[0] = parts[0][HEADER_BYTES:]
+        return b"".join(parts)
+
+    def whole_value(self, root: Root, leaf: bytes, index: int) -> bytes:
+        """Return the value of a node and of the pieces that follow it."""
+        key, parts = key_at(leaf, index), [self.value(leaf, index)]
+        while len(parts[-1]) == self._size - HEADER_BYTES:
+            wanted = piece_key(key, len(parts))
+            index += 1
+            if index == node_count(leaf):
+                leaf = self.leaf_of(root, wanted)
+                index = lmdb_page.search(leaf, wanted, 0)
+            if index == node_count(leaf) or key_at(leaf, index) != wanted:
+                break
+            parts.append(self.value(leaf, index))
         return b"".join(parts)
 
     def verify_metas(self) -> None:

@@ -27,6 +27,7 @@ from kvstore.backend.lmdb_page import (
     search,
     values_in,
 )
+from kvstore.backend.pieces import PIECE_KEY_BYTES
 from kvstore.backend.slices import lookup_slices, record_slices
 
 EMPTY: Final = Root(0, 0, 0, 0)
@@ -41,11 +42,13 @@ class CheckedTree:
     A scan takes the LMDB transaction that pins the commit, and fails once that has ended.
     """
 
-    __slots__ = ("_counted", "_file", "_replaced", "_sorted", "changes", "root")
+    __slots__ = ("_counted", "_file", "_replaced", "_sorted", "changes", "pieces", "root")
 
     def __init__(self, file: CheckedFile, root: Root) -> None:
         self._file = file
         self.root = root
+        self.pieces = 0
+        """How many of the committed nodes are further pieces of long values."""
         self.changes: dict[bytes, bytes | None] = {}
         """The uncommitted value of each changed key; None if it is deleted. Keys are only added."""
         self._sorted: list[bytes] = []
@@ -59,7 +62,7 @@ class CheckedTree:
             return self.changes[key]
         if not self.root.depth:
             return None
-        return self._file.get(self.root, key)
+        return self._file.get(self.root, key, has_pieces=self.pieces > 0)
 
     def count(self) -> int:
         """Return the number of keys. This looks up each changed key once."""
@@ -71,7 +74,8 @@ class CheckedTree:
                 if index < node_count(leaf) and key_at(leaf, index) == key:
                     self._replaced += 1
             self._counted = len(changes)
-        return root.entries - self._replaced + len(changes) - countOf(changes.values(), None)
+        kept = root.entries - self.pieces - self._replaced
+        return kept + len(changes) - countOf(changes.values(), None)
 
     def scan(
         self,
@@ -96,9 +100,9 @@ class CheckedTree:
                     if (value := self.changes[changed[at]]) is not None:
                         yield changed[at], value
                     at += step
-                if not is_changed:
+                if not is_changed and not self._is_piece(key):
                     pin.id()
-                    yield key, _start_of_value(self._file, leaf, index, value_bytes)
+                    yield key, self._start_of_value(leaf, index, value_bytes)
         while at != stop:
             if (value := self.changes[changed[at]]) is not None:
                 yield changed[at], value
@@ -110,7 +114,7 @@ class CheckedTree:
         if file.native is None:
             return None
         pin.id()
-        state = (self.root.page, self.root.depth, self.changes, self._changed())
+        state = (self.root.page, self.root.depth, self.changes, self._changed(), self.pieces > 0)
         return KernelTree(file.native, file.for_kernel, state, file.blame)
 
     def scan_slices(
@@ -164,9 +168,9 @@ class CheckedTree:
                 leaf = self._file.leaf_of(self.root, key)
                 first, last = key_at(leaf, 0), key_at(leaf, node_count(leaf) - 1)
             index = search(leaf, key, 0)
-            if key > last or key_at(leaf, index) != key:
+            if key > last or key_at(leaf, index) != key or self._is_piece(key):
                 return None
-            return _start_of_value(self._file, leaf, index, value_bytes_max)
+            return self._start_of_value(leaf, index, value_bytes_max)
 
         return lookup_slices(get, keys, value_bytes_max)
 
@@ -210,6 +214,19 @@ class CheckedTree:
             if values:
                 yield values[:SLICE]
                 values = values[SLICE:]
+
+    def _is_piece(self, key: bytes) -> bool:
+        return self.pieces > 0 and len(key) == PIECE_KEY_BYTES
+
+    def _start_of_value(self, leaf: bytes, index: int, size: int) -> bytes:
+        """Return at least the first `size` bytes of a value, from one page if they fit."""
+        file = self._file
+        if size <= len(leaf) - HEADER_BYTES and is_long(leaf, index):
+            first, value_bytes = long_value_at(leaf, index)
+            return file.page(first)[HEADER_BYTES : HEADER_BYTES + min(size, value_bytes)]
+        if self.pieces and is_long(leaf, index):
+            return file.whole_value(self.root, leaf, index)
+        return file.value(leaf, index)
 
     def _changed_in(self, start: bytes, end: bytes | None) -> tuple[list[bytes], int, int]:
         """Return the changed keys in order, and the bounds of those in [start, end)."""
@@ -257,14 +274,6 @@ class CheckedTree:
                     yield leaf, first, last
             else:
                 levels.pop()
-
-
-def _start_of_value(file: CheckedFile, leaf: bytes, index: int, size: int) -> bytes:
-    """Return at least the first `size` bytes of a value, from one page if they fit."""
-    if size <= len(leaf) - HEADER_BYTES and is_long(leaf, index):
-        first, value_bytes = long_value_at(leaf, index)
-        return file.page(first)[HEADER_BYTES : HEADER_BYTES + min(size, value_bytes)]
-    return file.value(leaf, index)
 
 
 def _children(  # noqa: PLR0913, PLR0917

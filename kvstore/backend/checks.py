@@ -8,7 +8,8 @@ import lmdb
 from kvstore.backend.checked_file import CheckedFile, Commit
 from kvstore.backend.checked_tree import EMPTY, CheckedTree
 from kvstore.backend.damage import Damage
-from kvstore.backend.schema import Tree
+from kvstore.backend.pieces import count_in
+from kvstore.backend.schema import REVISIONS, Tree
 
 _NAMES: Final = [(tree, tree.value) for tree in Tree]
 _MALFORMED: Final = (
@@ -24,7 +25,7 @@ _MALFORMED: Final = (
 class Checked:
     """The trees of one commit, with the changes of a write transaction if it belongs to one."""
 
-    __slots__ = ("commit", "damage", "file", "trees")
+    __slots__ = ("commit", "damage", "file", "pieces", "trees")
 
     def __init__(self, file: CheckedFile, damage: Damage) -> None:
         self.file = file
@@ -32,6 +33,9 @@ class Checked:
         self.commit: Commit = file.last
         roots = self.commit.roots
         self.trees = {tree: CheckedTree(file, roots.get(name, EMPTY)) for tree, name in _NAMES}
+        self.pieces = count_in(roots)
+        """The number of further pieces of long values, including the changes."""
+        self.trees[REVISIONS].pieces = self.pieces
 
     def blame(self, error: lmdb.Error) -> None:
         """Raise `KeyspaceDamaged` if damage explains an error of LMDB's."""

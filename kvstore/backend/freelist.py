@@ -1,7 +1,7 @@
 """A copy of LMDB's freelist in memory, which tells the pages that a commit wrote.
 
 The freelist is a tree that is copied on write like any other. So a page that two consecutive
-commits share is unchanged, and is neither read nor parsed again.
+commits share is unchanged, like all below it, and none of them is visited again.
 """
 
 from collections.abc import Callable, Iterable
@@ -49,24 +49,24 @@ class Freelist:
         """
         self.pages: int = meta.last_page + 1
         """The number of all pages, free or not."""
-        self._parts: dict[int, _Part] = {}
-        known = {} if earlier is None else earlier._parts  # noqa: SLF001
+        self._root: int = meta.free_root
+        self._parts: dict[int, _Part] = {} if earlier is None else earlier._parts.copy()  # noqa: SLF001
+        self._added: dict[int, _Part] = {}
+        self._replaced: dict[int, _Part] = {}
+        shared: set[int] = set()
         waiting = [] if meta.free_root == NO_PAGE else [(meta.free_root, 0)]
         while waiting:
             number, size = waiting.pop()
-            part = known.get(number)
-            if part is None:
-                pages = (HEADER_BYTES + size - 1) // meta.page_bytes + 1
-                if not FIRST_PAGE <= number <= self.pages - pages:
-                    raise CorruptKeyspace(f"the freelist is on page {number}, which does not exist")
-                try:
-                    part = _parse(read(number, pages), pages, size)
-                except IndexError as error:
-                    raise CorruptKeyspace(f"page {number} of the freelist is malformed") from error
-            if number in self._parts:
+            if number in shared or number in self._added:
                 raise CorruptKeyspace(f"the freelist reaches page {number} twice")
-            self._parts[number] = part
-            waiting += part.children
+            if number in self._parts:
+                shared.add(number)
+            else:
+                part = self._added[number] = _read_part(meta, read, number, size)
+                waiting += part.children
+        if earlier is not None and earlier._root != NO_PAGE:  # noqa: SLF001
+            self._drop_replaced(earlier._root, shared)  # noqa: SLF001
+        self._parts.update(self._added)
 
     def free(self) -> bytearray:
         """Return a byte for each page: 1 if it is free.
@@ -85,25 +85,47 @@ class Freelist:
         return [entry for part in self._parts.values() for entry in part.entries]
 
     def since(self, earlier: "Freelist") -> Difference:
-        """Compare with the freelist of the preceding commit.
+        """Compare with the freelist of the preceding commit, from which this one was built.
 
         Raises:
             CorruptKeyspace: a free page does not exist.
         """
-        old, new = earlier._parts, self._parts  # noqa: SLF001
-        gone = sorted(old.keys() - new.keys())
-        lost = {entry for number in gone for entry in old[number].entries}
-        gained = {entry for number in new.keys() - old.keys() for entry in new[number].entries}
+        old = self._replaced
+        lost = {entry for part in old.values() for entry in part.entries}
+        gained = {entry for part in self._added.values() for entry in part.entries}
         before, after = self._numbers(lost - gained), self._numbers(gained - lost)
         before.update(range(earlier.pages, self.pages))
-        parts = [page for first in gone for page in range(first, first + old[first].pages)]
+        parts = [page for first in sorted(old) for page in range(first, first + old[first].pages)]
         return Difference(sorted(before - after), parts)
+
+    def _drop_replaced(self, old_root: int, shared: set[int]) -> None:
+        """Remove the parts of the preceding commit that are not at or below a `shared` one."""
+        waiting = [old_root]
+        while waiting:
+            number = waiting.pop()
+            if number in shared:
+                shared.remove(number)
+            else:
+                part = self._replaced[number] = self._parts.pop(number)
+                waiting += [child for child, _ in part.children]
+        if shared:  # it lies below another
+            raise CorruptKeyspace(f"the freelist reaches page {min(shared)} twice")
 
     def _numbers(self, entries: Iterable[bytes]) -> set[int]:
         numbers = set(memoryview(b"".join(entries)).cast("Q"))
         if numbers and not FIRST_PAGE <= min(numbers) <= max(numbers) < self.pages:
             raise CorruptKeyspace("the freelist names a page that does not exist")
         return numbers
+
+
+def _read_part(meta: Meta, read: Read, number: int, size: int) -> _Part:
+    pages = (HEADER_BYTES + size - 1) // meta.page_bytes + 1
+    if not FIRST_PAGE <= number <= meta.last_page + 1 - pages:
+        raise CorruptKeyspace(f"the freelist is on page {number}, which does not exist")
+    try:
+        return _parse(read(number, pages), pages, size)
+    except IndexError as error:
+        raise CorruptKeyspace(f"page {number} of the freelist is malformed") from error
 
 
 def _parse(data: bytes, pages: int, size: int) -> _Part:

@@ -39,15 +39,18 @@ class FreelistThrottle:
         """Whether enough of the allowance may be used up that it is time to `renew` it."""
         return self.taken_pages * _RENEWALS_PER_ALLOWANCE >= allowance_pages
 
-    def renew(self, allowance_pages: int, trees: Trees) -> None:
-        """Make `allowance_pages` reusable and hold back the rest; call it right after a commit."""
+    def renew(self, allowance_pages: int, trees: Trees, *, splits: bool) -> None:
+        """Make `allowance_pages` reusable and hold back the rest; call it right after a commit.
+
+        `splits` is whether long values are written in pieces.
+        """
         self.taken_pages = 0
         pins = self._pins
         pin = self._env.begin()
         pins.append(pin)
         _, meta = read_last_meta(self._file, pin.id(), self._env.stat()["psize"])
         needed = meta.txn_id
-        if _is_worth_throttling(pin, trees, meta):
+        if _is_worth_throttling(pin, trees, meta, splits=splits):
             needed = self._commit_that_fills(allowance_pages, meta)
         while pins and (pins[0].id() <= needed or len(pins) > _PINS_MAX):
             pins.popleft().abort()
@@ -67,13 +70,16 @@ class FreelistThrottle:
         return meta.txn_id
 
 
-def _is_worth_throttling(txn: "lmdb.Transaction[bytes]", trees: Trees, meta: Meta) -> bool:
+def _is_worth_throttling(
+    txn: "lmdb.Transaction[bytes]", trees: Trees, meta: Meta, *, splits: bool
+) -> bool:
     """Whether free pages are scattered, and almost nothing needs contiguous pages.
 
-    Long values need them, and grow the file if the allowance has none. Even a few long values would
-    grow it without limit, so throttling stops once half of the file is free.
+    Long values that are written whole need them, and grow the file if the allowance has none. Even
+    a few would grow it without limit, so throttling stops once half of the file is free.
     """
     stats = [txn.stat(tree) for tree in trees.values()]
     short_pages = sum(stat["branch_pages"] + stat["leaf_pages"] for stat in stats)
     long_pages = sum(stat["overflow_pages"] for stat in stats)
-    return long_pages * _SHORT_PAGES_PER_LONG <= short_pages and meta.last_page < 2 * short_pages
+    needs_few_runs = splits or long_pages * _SHORT_PAGES_PER_LONG <= short_pages
+    return needs_few_runs and meta.last_page < 2 * (short_pages + long_pages)

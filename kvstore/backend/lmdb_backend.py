@@ -59,6 +59,9 @@ The real number is about a third of the estimate, up to 42 MiB.
 _SHARED_BYTES_MAX: Final = 4 * MIB
 """Or when it holds this much data. Long values get pages of their own, which a later commit does
 not copy again, so holding more of them would only cost memory."""
+_REMOVED_MAX: Final = 384
+"""Or when it has removed about so many pages of history. The commit verifies each, and a list of
+over 510 needs contiguous pages."""
 _SCRUBBED_PAGES: Final = 256
 _SCRATCH_KEY: Final = b"\xff"
 """A temporary key in META that is never committed."""
@@ -92,6 +95,7 @@ class LmdbBackend:
         self.directory = directory
         self.map_bytes = map_bytes
         self.has_checksums = has_checksums
+        self.splits_values = False
         self._damage = Damage(directory)
         self._checks: Checks | None = None
         self._changed: Checked | None = None
@@ -223,6 +227,7 @@ class LmdbBackend:
             self._changed,
             tallies=self._budget.tallies,
             page_bytes=self._page_bytes,
+            splits=self._splits(),
             ended=self._end_write,
         )
         return self._writing
@@ -506,10 +511,14 @@ class LmdbBackend:
             if (
                 self._shared_pages >= self.shared_pages_max
                 or self._shared_bytes >= _SHARED_BYTES_MAX
+                or self._budget.removed_pages(txn) >= _REMOVED_MAX
             ):
                 self.commit_shared()
         else:
             self._commit(txn)
+
+    def _splits(self) -> bool:
+        return self.splits_values and self.has_checksums
 
     def _can_share(self) -> bool:
         """Whether the shared transaction can hold the changes of the last reservation."""
@@ -562,7 +571,7 @@ class LmdbBackend:
             view.switch_to(pin, checked)
         self._budget.committed()
         if self._throttle.is_due(self.shared_pages_max):
-            self._throttle.renew(self.shared_pages_max, self._trees)
+            self._throttle.renew(self.shared_pages_max, self._trees, splits=self._splits())
 
     def _check_usable(self) -> None:
         """Raise if a short transaction is incomplete or has failed."""

@@ -38,6 +38,11 @@ def parse_roots(page: bytes) -> dict[bytes, Root]:
     }
 
 
+def encode_root(root: Root) -> bytes:
+    """Return the record of the main database from which `parse_roots` reads `root`."""
+    return _ROOT.pack(*root)
+
+
 def is_branch(page: bytes) -> bool:
     """Whether the nodes of `page` refer to other pages."""
     return page[10] & _BRANCH != 0

@@ -10,11 +10,13 @@ from itertools import islice
 
 import lmdb
 
+from kvstore.backend import pieces
 from kvstore.backend.backend import FIRST_SLICE, KEY_BYTES_MAX, SLICE, SLICE_BYTES, WHOLE, Records
 from kvstore.backend.checks import Checked
 from kvstore.backend.footprint import Tally
 from kvstore.backend.kernel_tree import KernelTree
-from kvstore.backend.schema import Tree
+from kvstore.backend.lmdb_page import HEADER_BYTES
+from kvstore.backend.schema import REVISIONS, Tree
 from kvstore.backend.slices import lookup_slices, record_slices
 
 Trees = dict[Tree, lmdb._Database]  # noqa: SLF001 - the binding has no public name for it
@@ -218,7 +220,16 @@ class LmdbReadTxn(_LmdbReader):
 class LmdbWriteTxn(_LmdbReader):
     """The write transaction; `LmdbBackend` decides when the LMDB transaction behind it ends."""
 
-    __slots__ = ("_ended", "_page_bytes", "_put", "_tallies", "changes", "is_aborted")
+    __slots__ = (
+        "_ended",
+        "_page_bytes",
+        "_pieces_before",
+        "_put",
+        "_splits",
+        "_tallies",
+        "changes",
+        "is_aborted",
+    )
 
     def __init__(  # noqa: PLR0913
         self,
@@ -228,13 +239,19 @@ class LmdbWriteTxn(_LmdbReader):
         *,
         tallies: dict[Tree, Tally],
         page_bytes: int,
+        splits: bool,
         ended: Callable[[], None],
     ) -> None:
-        """Changes are counted in `tallies`. `ended` is called on commit and on abort."""
+        """Changes are counted in `tallies`. `ended` is called on commit and on abort.
+
+        With `splits`, long values of REVISIONS are appended in `pieces`.
+        """
         super().__init__(txn, trees, checked)
         self._put = txn.put
         self._tallies = tallies
         self._page_bytes = page_bytes
+        self._splits = splits
+        self._pieces_before = 0 if checked is None else checked.pieces
         self._ended = ended
         self.is_aborted = False
         self.changes = 0
@@ -247,6 +264,7 @@ class LmdbWriteTxn(_LmdbReader):
         tally.puts += 1
         tally.add(key, value)
         try:
+            self._delete_pieces(tree, key)
             self._put(key, value, db=self._trees[tree])
         except lmdb.Error as error:
             self._blame(error)
@@ -261,6 +279,9 @@ class LmdbWriteTxn(_LmdbReader):
         tally.puts += len(items)
         tally.add_all(items)
         try:
+            if tree is REVISIONS:
+                for key, _ in items:
+                    self._delete_pieces(tree, key)
             self._txn.cursor(self._trees[tree]).putmulti(items, dupdata=False)
         except lmdb.Error as error:
             self._blame(error)
@@ -270,6 +291,9 @@ class LmdbWriteTxn(_LmdbReader):
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
         """Set `key`, which must be greater than every key in `tree`."""
+        if self._splits and len(value) > self._page_bytes - HEADER_BYTES:
+            self.append_many(tree, [(key, value)])
+            return
         self._tally(tree).add(key, value)
         try:
             appended = self._put(key, value, append=True, db=self._trees[tree])
@@ -285,18 +309,21 @@ class LmdbWriteTxn(_LmdbReader):
 
     def append_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
         """Append several keys in ascending order."""
-        self._tally(tree).add_all(items)
+        splits = self._splits and tree is REVISIONS
+        nodes = pieces.split(items, self._page_bytes) if splits else items
+        self._tally(tree).add_all(nodes)
         try:
-            _, appended = self._txn.cursor(self._trees[tree]).putmulti(items, append=True)
+            _, appended = self._txn.cursor(self._trees[tree]).putmulti(nodes, append=True)
         except lmdb.Error as error:
             self._blame(error)
             raise
         if self._checked is not None:
-            if appended == len(items):
+            if appended == len(nodes):
+                self._checked.pieces += len(nodes) - len(items)
                 self._checked.trees[tree].changes.update(items)
             else:
                 self._blame_append(self._checked, tree, [key for key, _ in items])
-        assert appended == len(items), f"append below the last key of {tree.name}"
+        assert appended == len(nodes), f"append below the last key of {tree.name}"
 
     def delete(self, tree: Tree, key: bytes) -> bool:
         """Remove `key`."""
@@ -314,6 +341,12 @@ class LmdbWriteTxn(_LmdbReader):
             RoomLost: the disk was full despite the reservation. Nothing was changed.
             MemberFailed: the disk failed. Nothing was changed.
         """
+        if self._checked is not None and self._checked.pieces != self._pieces_before:
+            try:
+                self._put(pieces.NAME, pieces.encode_count(self._checked.pieces))
+            except lmdb.Error as error:
+                self._blame(error)
+                raise
         self._ended()
 
     def abort(self) -> None:
@@ -332,6 +365,7 @@ class LmdbWriteTxn(_LmdbReader):
             for key in keys:
                 if delete(key, b"", database):
                     deleted += 1
+                    self._delete_pieces(tree, key)
                     if checked is not None:
                         checked.changes[key] = None
                 elif checked is not None and checked.get(key) is not None:
@@ -342,6 +376,24 @@ class LmdbWriteTxn(_LmdbReader):
             self._blame(error)
             raise
         return deleted
+
+    def _delete_pieces(self, tree: Tree, key: bytes) -> None:
+        """Delete the further pieces of a record.
+
+        A damaged page can hide one. It then stays, counted but never read, and so does the damage.
+        """
+        checked = self._checked
+        if checked is None or not checked.pieces or tree is not REVISIONS:
+            return
+        deleted = 0
+        while self._txn.delete(pieces.piece_key(key, deleted + 1), b"", self._trees[tree]):
+            deleted += 1
+        if deleted:
+            checked.pieces -= deleted
+            self.changes += deleted
+            tally = self._tally(tree)
+            tally.deletes += deleted
+            tally.deleted_pieces += deleted
 
     def _blame(self, error: lmdb.Error) -> None:
         if self._checked is not None:

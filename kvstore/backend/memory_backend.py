@@ -283,6 +283,7 @@ class MemoryBackend:
         self._durable = self._trees
         self._is_writing = self._is_short = self._has_failed = False
         self._peeks: list[MemoryReadTxn] = []
+        self.splits_values = False
         self.has_checksums = False
         """Only a label, so that simulations can follow the conversion."""
 

@@ -32,5 +32,7 @@ BOUND_BATCHES: Final = HISTORIES
 """A forwarded batch names its term, and may be empty. A leader appends batches only in order."""
 CAPS: Final = 6
 """Users and prefixes may have caps, which have operations and records of their own."""
+PIECES: Final = CAPS
+"""A member may store long values in pieces of one page."""
 
 NEWEST_VERSION: Final = CAPS

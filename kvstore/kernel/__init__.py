@@ -9,6 +9,7 @@ absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file
 * `call.c` verifies pages with `crc32c.c`, and owns the memory and the failures of one call.
 * `tree.c` has lookups and cursors. `pages.c` and `slices.c` serve the backend.
 * `nodes.h` parses pages. `commit.c` verifies a commit, and `lookup.c` reads one key.
+* `pieces.c` finds the pieces of a long value, for `tree.c` and `lookup.c`.
 * `encode.c` encodes the records and heads of a write batch.
 * `select.c` executes ranges, and `hash.c` HashKV, on the records that `layout.h` describes.
 """
@@ -25,8 +26,8 @@ from kvstore.base import fast_paths
 File = tuple[object, "array[int]", int]
 """The mapped data file, the checksum of each page, and the size of a page."""
 
-TreeState = tuple[int, int, dict[bytes, bytes | None], list[bytes]]
-"""The root page, the depth, any uncommitted changes, and their keys in order.
+TreeState = tuple[int, int, dict[bytes, bytes | None], list[bytes], bool]
+"""The root page, the depth, uncommitted changes, their keys in order, and whether it has pieces.
 
 A call keeps the GIL if there are changes.
 """
@@ -59,8 +60,15 @@ class Native(Protocol):
         """Return a verified copy of a page."""
         ...
 
-    def get(
-        self, file: File, branches: dict[int, bytes], root: int, depth: int, key: bytes, /
+    def get(  # noqa: PLR0913, PLR0917
+        self,
+        file: File,
+        branches: dict[int, bytes],
+        root: int,
+        depth: int,
+        key: bytes,
+        has_pieces: bool,  # noqa: FBT001
+        /,
     ) -> bytes | None:
         """Return the committed value at `key`, or None. `branches` caches verified pages."""
         ...

@@ -15,6 +15,7 @@ typedef struct {
     Span replaced; /* places, in ascending order */
     unsigned int crc;
     uint32_t first_factor, page_factor; /* for a page without and with `HEADERS_BYTES` */
+    uint32_t piece_factor;
     Py_ssize_t work_max;
 } Hash;
 
@@ -56,6 +57,7 @@ static bool is_head(Hash *hash, const uint8_t *place, Span key) {
 static uint32_t add_key_value(Hash *hash, uint32_t crc, const Record *record, Span key_value) {
     Call *call = &hash->call;
     size_t pages = record->value ? 0 : (HEADERS_BYTES + key_value.size) / call->page_bytes;
+    if (record->is_in_pieces) pages = Py_MIN(pages, 1); /* the others have headers: see below */
     if (pages) {
         crc ^= crc32c(0, key_value.data - HEADERS_BYTES, HEADERS_BYTES); /* cancels them */
         take(call, &key_value, pages * call->page_bytes - HEADERS_BYTES);
@@ -63,6 +65,14 @@ static uint32_t add_key_value(Hash *hash, uint32_t crc, const Record *record, Sp
     for (size_t page = 0; page < pages; page++) {
         crc = crc32c_multiply(crc, page ? hash->page_factor : hash->first_factor);
         crc ^= checksum_of(call, record->overflow + page);
+    }
+    for (size_t page = 1; record->is_in_pieces && key_value.size >= piece_bytes(call); page++) {
+        const Pieces *pieces = &hash->history.pieces;
+        if (page == pieces->count) fail(call, MALFORMED);
+        crc ^= crc32c(0, pieces->pages[page].header, PAGE_HEADER_BYTES);
+        crc = crc32c_multiply(crc, hash->piece_factor);
+        crc ^= checksum_of(call, pieces->pages[page].number);
+        take(call, &key_value, piece_bytes(call));
     }
     return crc32c(crc, key_value.data, key_value.size);
 }
@@ -91,6 +101,7 @@ static void hash_step(void *argument) {
     Record record;
     hash->first_factor = crc32c_factor(hash->call.page_bytes - HEADERS_BYTES);
     hash->page_factor = crc32c_factor(hash->call.page_bytes);
+    hash->piece_factor = crc32c_factor(piece_bytes(&hash->call));
     cursor_open(&hash->cursor, &hash->history, hash->start, hash->end, false);
     for (bool is_first = true; cursor_next(&hash->cursor, &record); is_first = false) {
         if (!is_first && hash->call.work >= (size_t)hash->work_max) {

@@ -117,6 +117,50 @@ void add_none(Call *call);
 /* With the GIL: returns every `stride`th item from `first` on, as a list of bytes. */
 PyObject *list_items(const Call *call, size_t first, size_t stride);
 
+/* --- pieces.c: records whose value continues in the following nodes */
+
+#define RECORD_KEY_BYTES 16
+#define PIECE_KEY_BYTES 20
+
+/* Its pointers are valid until the next lookup or cursor move in the same tree. */
+typedef struct {
+    Span key;
+    size_t value_bytes;
+    const uint8_t *value; /* NULL if it is on overflow pages */
+    uint64_t overflow;
+    bool is_in_pieces; /* then `overflow` is only the first page, and `Pieces` has all */
+} Record;
+
+typedef struct {
+    uint64_t number;
+    uint8_t header[PAGE_HEADER_BYTES]; /* once `value_of` has read the page */
+} PiecePage;
+
+/* Where the pieces of one record are. */
+typedef struct {
+    /* Returns the leaf that would hold a key. NULL in a tree without pieces. */
+    const uint8_t *(*leaf_of)(void *owner, Span key);
+    void *owner;
+    uint8_t key[PIECE_KEY_BYTES];
+    PiecePage *pages;
+    size_t count, capacity;
+    const uint8_t *tail; /* a last piece that is short enough to be in its leaf, or NULL */
+} Pieces;
+
+static inline size_t piece_bytes(const Call *call) { return call->page_bytes - PAGE_HEADER_BYTES; }
+
+static inline bool is_piece(const Pieces *pieces, Span key) {
+    return pieces->leaf_of && key.size == PIECE_KEY_BYTES;
+}
+
+static inline bool may_continue(const Call *call, const Pieces *pieces, const Record *record) {
+    return !record->value && pieces->leaf_of && record->value_bytes == piece_bytes(call) &&
+           record->key.size == RECORD_KEY_BYTES;
+}
+
+/* Completes a record that `may_continue`, from the node `index` of `leaf`. Reads only leaves. */
+void find_pieces(Call *call, Pieces *pieces, const uint8_t *leaf, ptrdiff_t index, Record *record);
+
 /* --- tree.c: lookups and cursors */
 
 #define DEPTH_MAX 32 /* as in LMDB */
@@ -135,18 +179,11 @@ typedef struct {
     int depth;
     PyObject *changes, *changed; /* of a write transaction: a dict, and its keys in order */
     Slot slots[BRANCH_SLOTS + LEAF_SLOTS]; /* the pages that this call has verified */
+    Pieces pieces; /* of the last record */
     Buffer long_value;
     uint64_t last_read; /* the last leaf or overflow page */
     uint64_t next_leaf; /* the one after the leaf that a cursor is entering, or 0 */
 } Tree;
-
-/* Its pointers are valid until the next lookup or cursor move in the same tree. */
-typedef struct {
-    Span key;
-    size_t value_bytes;
-    const uint8_t *value; /* NULL if it is on overflow pages */
-    uint64_t overflow;
-} Record;
 
 typedef struct {
     Tree *tree;

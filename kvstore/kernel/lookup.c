@@ -12,6 +12,7 @@ typedef struct {
     uint64_t root;
     long depth;
     Span key;
+    Pieces pieces;
     PyObject *number, *branch, *value; /* owned, so that a failure leaks nothing */
 } Lookup;
 
@@ -53,32 +54,56 @@ static void take_long_value(Lookup *lookup, uint64_t first, size_t size) {
     }
 }
 
-static void find(void *argument) {
-    Lookup *lookup = argument;
+static void take_pieces(Lookup *lookup, size_t size) {
+    Call *call = &lookup->call;
+    const Pieces *pieces = &lookup->pieces;
+    size_t step = piece_bytes(call), paged = pieces->count * step;
+    uint8_t *value = new_bytes(call, &lookup->value, size);
+    if (pieces->tail) memcpy(value + paged, pieces->tail, size - paged); /* while `copy` has it */
+    for (size_t index = 0; index < pieces->count; index++) {
+        uint64_t next = index + 1 < pieces->count ? pieces->pages[index + 1].number : 0;
+        read_page_ahead(call, pieces->pages[index].number, copy, next);
+        memcpy(value + index * step, copy + PAGE_HEADER_BYTES, Py_MIN(size - index * step, step));
+    }
+}
+
+static const uint8_t *leaf_of(void *owner, Span key) {
+    Lookup *lookup = owner;
     Call *call = &lookup->call;
     uint64_t number = lookup->root;
     if (lookup->depth < 1 || lookup->depth > DEPTH_MAX) fail(call, MALFORMED);
     for (long level = 1; level < lookup->depth; level++) {
         const uint8_t *branch = branch_at(lookup, number);
-        number = child_at(call, branch, search(call, branch, lookup->key, 1, false) - 1);
+        number = child_at(call, branch, search(call, branch, key, 1, false) - 1);
     }
     read_page(call, number, copy);
     check_nodes(call, copy, true);
-    ptrdiff_t index = search(call, copy, lookup->key, 0, true);
-    if (index == node_count(copy)) return;
+    return copy;
+}
+
+static void find(void *argument) {
+    Lookup *lookup = argument;
+    Call *call = &lookup->call;
+    Pieces *pieces = &lookup->pieces;
+    const uint8_t *leaf = leaf_of(lookup, lookup->key);
+    ptrdiff_t index = search(call, leaf, lookup->key, 0, true);
+    if (index == node_count(leaf) || is_piece(pieces, lookup->key)) return;
     Record record;
-    record_at(call, copy, index, &record);
+    record_at(call, leaf, index, &record);
     if (compare(record.key, lookup->key)) return;
+    if (may_continue(call, pieces, &record)) find_pieces(call, pieces, leaf, index, &record);
     size_t size = record.value_bytes;
     if (record.value) memcpy(new_bytes(call, &lookup->value, size), record.value, size);
+    else if (record.is_in_pieces) take_pieces(lookup, size);
     else take_long_value(lookup, record.overflow, size);
 }
 
 static PyObject *get(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t count) {
-    if (count != 5 || !PyDict_CheckExact(arguments[1])) {
-        return PyErr_Format(PyExc_TypeError, "get() takes a file, a dict, a root, a depth, a key");
+    if (count != 6 || !PyDict_CheckExact(arguments[1])) {
+        return PyErr_Format(PyExc_TypeError, "get() takes six arguments, the second a dict");
     }
     Lookup lookup = {.call.needs_gil = true, .branches = arguments[1]};
+    if (arguments[5] == Py_True) lookup.pieces = (Pieces){.leaf_of = leaf_of, .owner = &lookup};
     lookup.root = PyLong_AsUnsignedLongLong(arguments[2]);
     if (!PyErr_Occurred()) lookup.depth = PyLong_AsLong(arguments[3]);
     PyObject *result = NULL;

@@ -42,7 +42,7 @@ static inline void record_at(Call *call, const uint8_t *page, ptrdiff_t index, R
     size_t size = little32(node), room = call->page_bytes - (size_t)(value - page);
     bool is_long = node[4] & LONG_VALUE;
     if ((is_long ? 8 : size) > room) fail(call, MALFORMED);
-    *record = (Record){key, size, is_long ? NULL : value, is_long ? little64(value) : 0};
+    *record = (Record){key, size, is_long ? NULL : value, is_long ? little64(value) : 0, false};
 }
 
 /* Returns the first index from `low` on whose key is above `key`, or with `or_equal` not below. */

@@ -5,18 +5,22 @@
 
 #include "nodes.h"
 
+static const uint8_t *leaf_of(void *owner, Span key);
+
 bool tree_open(Tree *tree, Call *call, PyObject *state) {
     unsigned long long root;
+    int has_pieces;
     if (!PyTuple_Check(state)) {
         PyErr_SetString(PyExc_TypeError, "the state of a tree is a tuple");
         return false;
     }
-    if (!PyArg_ParseTuple(state, "KiO!O!", &root, &tree->depth, &PyDict_Type, &tree->changes,
-                          &PyList_Type, &tree->changed)) {
+    if (!PyArg_ParseTuple(state, "KiO!O!p", &root, &tree->depth, &PyDict_Type, &tree->changes,
+                          &PyList_Type, &tree->changed, &has_pieces)) {
         return false;
     }
     tree->call = call;
     tree->root = root;
+    if (has_pieces) tree->pieces = (Pieces){.leaf_of = leaf_of, .owner = tree};
     if (PyList_GET_SIZE(tree->changed)) call->needs_gil = true;
     else tree->changed = NULL;
     return true;
@@ -52,20 +56,41 @@ static inline const uint8_t *page_at(Tree *tree, uint64_t number, int level) {
     return slot->page;
 }
 
+/* Joins the first `size` bytes of the last record's pieces, after the header of its first page. */
+static void read_pieces(Tree *tree, size_t size, uint8_t *copy) {
+    const Pieces *pieces = &tree->pieces;
+    size_t step = piece_bytes(tree->call), done = 0;
+    for (size_t index = 0; index < pieces->count && done < size; index++, done += step) {
+        /* Each page goes straight to its place, where its header covers the previous piece. */
+        uint8_t covered[PAGE_HEADER_BYTES];
+        uint64_t number = pieces->pages[index].number;
+        if (index) memcpy(covered, copy + done, sizeof covered);
+        if (index + 1 == pieces->count) read_run(tree, number, 1, copy + done);
+        else read_page_ahead(tree->call, number, copy + done, pieces->pages[index + 1].number);
+        memcpy(pieces->pages[index].header, copy + done, sizeof covered);
+        if (index) memcpy(copy + done, covered, sizeof covered);
+        tree->last_read = number;
+    }
+    if (done < size) memcpy(copy + PAGE_HEADER_BYTES + done, pieces->tail, size - done);
+}
+
 Span value_of(Tree *tree, const Record *record, size_t size_max) {
     size_t size = Py_MIN(record->value_bytes, size_max);
     if (record->value) return (Span){record->value, size};
     Call *call = tree->call;
     Buffer *buffer = &tree->long_value;
     uint64_t pages = ((uint64_t)PAGE_HEADER_BYTES + size - 1) / call->page_bytes + 1;
-    if (record->overflow > call->pages || pages > call->pages - record->overflow) {
+    if (record->is_in_pieces) {
+        pages = size / piece_bytes(call) + 1;
+    } else if (record->overflow > call->pages || pages > call->pages - record->overflow) {
         fail(call, MALFORMED);
     }
     if (pages * call->page_bytes > buffer->capacity) {
         buffer->capacity = Py_MAX(pages * call->page_bytes, 2 * buffer->capacity);
         buffer->data = allocate(call, buffer->capacity);
     }
-    read_run(tree, record->overflow, pages, buffer->data);
+    if (record->is_in_pieces) read_pieces(tree, size, buffer->data);
+    else read_run(tree, record->overflow, pages, buffer->data);
     return (Span){buffer->data + PAGE_HEADER_BYTES, size};
 }
 
@@ -98,7 +123,7 @@ static bool changed_record(Tree *tree, Py_ssize_t index, Record *record) {
     if (object == Py_None) return false;
     if (key.size > KEY_BYTES_MAX) fail(tree->call, MALFORMED);
     Span value = span_of(tree->call, object);
-    *record = (Record){key, value.size, value.data, 0};
+    *record = (Record){key, value.size, value.data, 0, false};
     return true;
 }
 
@@ -107,6 +132,16 @@ static bool changed_record(Tree *tree, Py_ssize_t index, Record *record) {
 static bool has_pages(Tree *tree) {
     if (tree->depth < 0 || tree->depth > DEPTH_MAX) fail(tree->call, MALFORMED);
     return tree->depth > 0;
+}
+
+static const uint8_t *leaf_of(void *owner, Span key) {
+    Tree *tree = owner;
+    Call *call = tree->call;
+    const uint8_t *page = page_at(tree, tree->root, 0);
+    for (int level = 1; level < tree->depth; level++) {
+        page = page_at(tree, child_at(call, page, search(call, page, key, 1, false) - 1), level);
+    }
+    return page;
 }
 
 bool tree_get(Tree *tree, Span key, Record *record) {
@@ -118,15 +153,15 @@ bool tree_get(Tree *tree, Span key, Record *record) {
             return changed_record(tree, index, record);
         }
     }
-    if (!has_pages(tree)) return false;
-    const uint8_t *page = page_at(tree, tree->root, 0);
-    for (int level = 1; level < tree->depth; level++) {
-        page = page_at(tree, child_at(call, page, search(call, page, key, 1, false) - 1), level);
-    }
+    if (!has_pages(tree) || is_piece(&tree->pieces, key)) return false;
+    const uint8_t *page = leaf_of(tree, key);
     ptrdiff_t index = search(call, page, key, 0, true);
     if (index == node_count(page)) return false;
     record_at(call, page, index, record);
-    return !compare(record->key, key);
+    if (compare(record->key, key)) return false;
+    Pieces *pieces = &tree->pieces;
+    if (may_continue(call, pieces, record)) find_pieces(call, pieces, page, index, record);
+    return true;
 }
 
 /* --- cursors */
@@ -198,6 +233,14 @@ static inline bool peek_stored(Cursor *cursor, Record *record) {
     return false;
 }
 
+/* Completes the committed record that the cursor has just passed. */
+static void find_passed_pieces(Cursor *cursor, Record *record) {
+    Tree *tree = cursor->tree;
+    int level = tree->depth - 1;
+    const uint8_t *leaf = page_at(tree, cursor->path[level].page, level);
+    find_pieces(tree->call, &tree->pieces, leaf, cursor->path[level].index - cursor->step, record);
+}
+
 bool cursor_next(Cursor *cursor, Record *record) {
     Tree *tree = cursor->tree;
     for (;;) {
@@ -211,7 +254,11 @@ bool cursor_next(Cursor *cursor, Record *record) {
             order = cursor->step * compare(changed_key(tree, cursor->change), record->key);
         }
         if (order >= 0) cursor->path[tree->depth - 1].index += cursor->step;
-        if (order > 0) return true;
+        if (order > 0) {
+            if (is_piece(&tree->pieces, record->key)) continue;
+            if (may_continue(tree->call, &tree->pieces, record)) find_passed_pieces(cursor, record);
+            return true;
+        }
         cursor->change += cursor->step;
         if (changed_record(tree, cursor->change - cursor->step, record)) return true;
     }

@@ -63,8 +63,8 @@ def _batch(step: int, random: Random) -> Batch:
     batch += [(KEYS, _key(first + more), None) for more in range(random.choice((0, 1, 30)))]
     for number in range(12):
         size = random.choice((0, 100, 300, 300, 300, 2500, 9000))
-        batch.append((REVISIONS, b"%03d.%03d" % (step, number), random.randbytes(size)))
-    batch += [(REVISIONS, b"%03d.%03d" % (step - 2, number), None) for number in range(0, 12, 2)]
+        batch.append((REVISIONS, b"%03d.%012d" % (step, number), random.randbytes(size)))
+    batch += [(REVISIONS, b"%03d.%012d" % (step - 2, number), None) for number in range(0, 12, 2)]
     for tree in Tree:
         if tree not in {KEYS, REVISIONS}:
             value = random.choice((None, b"", random.randbytes(20)))
@@ -91,6 +91,7 @@ def _opened(directory: Path) -> closing[LmdbBackend]:
 
 
 def _write(backend: LmdbBackend, batch: Batch, *, is_short: bool = False) -> None:
+    backend.splits_values = (Tree.META, _STEP, b"3") not in batch  # some values stay whole
     txn = backend.begin_write(is_short=is_short)
     for tree, key, value in batch:
         if value is None:

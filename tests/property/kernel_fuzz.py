@@ -323,7 +323,7 @@ def raw_scans(
         while rest is not None:
             keys, _, rest = native.scan(file, tree, *bounds, reverse, cut, random.choice((1, 256)))
             for key in keys[:: 1 + len(keys) // 8]:
-                native.get(file, branches, tree[0], tree[1], key)
+                native.get(file, branches, tree[0], tree[1], key, tree[4])
             yield native.look_up(file, tree, tuple(keys), cut)
             bounds[reverse] = rest
 

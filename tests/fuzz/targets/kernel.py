@@ -60,6 +60,7 @@ class _Sample:
         self.generator = generator = kernel.Generator(5, has_long_keys=True)
         del generator.keys[30:400]
         for requests in (30, 15):
+            keyspace.backend.splits_values = requests == 30  # long values in both forms
             with keyspace.request() as writer:
                 generator.write(writer, requests)
         self.commit = recording.commit

@@ -81,7 +81,8 @@ class Generator:
 
     def fill(self, keyspace: Keyspace, requests: int) -> None:
         """Write, and perhaps compact, with or without removing the garbage."""
-        for _ in range(3):
+        for number in range(3):
+            keyspace.backend.splits_values = number > 0  # as after a rise of the cluster version
             with keyspace.request() as writer:
                 self.write(writer, requests // 3)
         if self.random.random() < 0.6:

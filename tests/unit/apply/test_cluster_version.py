@@ -16,7 +16,7 @@ from kvstore.apply.snapshot import CorruptSnapshot, SnapshotBuilder, head_of, sn
 from kvstore.apply.stored_times import FIRST_ID, load_part, stored_key
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import FORMAT_VERSION, Tree
-from kvstore.base.cluster_version import NEWEST_VERSION, VALUES_ONCE
+from kvstore.base.cluster_version import NEWEST_VERSION, PIECES, VALUES_ONCE
 from kvstore.base.errors import MemberTooOld
 from kvstore.base.ids import ClusterId, LogIndex, MemberId, Term
 from kvstore.mvcc import decode_key_value
@@ -94,6 +94,28 @@ def test_a_version_of_a_later_release_is_refused_in_the_log_in_data_and_in_snaps
         StateMachine(machine.backend)
     with pytest.raises(CorruptSnapshot, match=f"format version {later}"):
         SnapshotBuilder(MemoryBackend(), None).add(chunks_of(machine)[0])
+
+
+@pytest.mark.parametrize("version", [PIECES - 1, PIECES])
+def test_pieces_wait_for_their_version_in_apply_at_a_start_and_in_a_snapshot(version: int) -> None:
+    machine, copy = machine_with_a_value(), MemoryBackend()
+    apply(machine, version_entry(version, 1, 3))
+    builder = SnapshotBuilder(copy, None)
+    for chunk in chunks_of(machine):
+        builder.add(chunk)
+    assert machine.backend.splits_values == copy.splits_values == (version == PIECES)
+    copy.splits_values = False
+    assert StateMachine(copy).backend.splits_values == (version == PIECES)
+
+
+def test_a_snapshot_with_a_key_that_would_pass_for_a_piece_is_refused() -> None:
+    machine = machine_with_a_value()
+    apply(machine, version_entry(PIECES, 1, 3))
+    txn = machine.backend.begin_write()
+    txn.append(Tree.REVISIONS, b"\xff" * 20, b"")
+    txn.commit()
+    with pytest.raises(CorruptSnapshot, match="a revision of 20 bytes"):
+        list(map(SnapshotBuilder(MemoryBackend(), None).add, chunks_of(machine)))
 
 
 def test_the_version_never_falls() -> None:
