@@ -19,6 +19,8 @@ from kvstore_bench.drivers.frames import framed
 SETTLING_S = 8.0
 """Long enough for a checkpoint, which writes the last changes and releases the pages they freed."""
 _UPDATED_BYTES = 22 * MB
+_UPDATE_ROUNDS = 3
+"""So many fill two segments of the WAL, each of which is zeroed in advance."""
 _WATCH_STREAMS = 100
 _TURNOVERS = 20
 _COMPACTIONS_PER_TURNOVER = 4
@@ -90,13 +92,15 @@ def updates(run: Run) -> None:
     """The bytes that are written for 22 MB of updates, at 1,000 puts/s."""
     first, dataset = run.cluster.first, run.dataset
     pids = [first.process.pid]
-    seconds = _UPDATED_BYTES * dataset.keys / dataset.size_bytes / PUTS_PER_S
+    count = _UPDATED_BYTES * dataset.keys / dataset.size_bytes
+    loop = _loop(_UPDATE_ROUNDS * count / PUTS_PER_S, PUTS_PER_S)
     time.sleep(SETTLING_S)
     passed, dirtied = usage.passed_bytes(pids), usage.written_bytes(pids)
-    own_client.run(Endpoint(first.endpoint), _loop(seconds, PUTS_PER_S), dataset.puts())
+    rounds = own_client.run(Endpoint(first.endpoint), loop, dataset.puts()).operations / count
     time.sleep(SETTLING_S)
-    run.report("22 MB of updates: MB in write calls", (usage.passed_bytes(pids) - passed) / MB)
-    run.report("22 MB of updates: MB of dirty folios", (usage.written_bytes(pids) - dirtied) / MB)
+    passed, dirtied = usage.passed_bytes(pids) - passed, usage.written_bytes(pids) - dirtied
+    run.report("22 MB of updates: MB in write calls", passed / MB / rounds)
+    run.report("22 MB of updates: MB of dirty folios", dirtied / MB / rounds)
 
 
 def throughput(run: Run) -> None:
