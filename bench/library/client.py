@@ -2,7 +2,7 @@
 
 Both servers are alone, listen on a Unix socket, and sync each write before they acknowledge it
 (`appendfsync always`). The sides take turns, so that a round's ratio has the same noise on both.
-It needs `redis-server` on the PATH, and `pip install redis`.
+It needs `redis-server` on the PATH, and the dependency group `bench` (redis-py).
 """
 
 import argparse

@@ -373,7 +373,7 @@ def check_owner(directory: RuntimeDirectory) -> None:
 def _owner(directory: RuntimeDirectory) -> int:
     try:
         return directory.path.stat().st_uid
-    except FileNotFoundError:  # whoever creates it
+    except FileNotFoundError:  # the process that creates it
         return os.geteuid()
 
 

@@ -3,7 +3,7 @@
 HKDF turns the secret into the key of a CA, so every node computes the same CA by itself, and signs
 a certificate for a new random key. The CA's key is never stored.
 
-A node's never expires. Whoever has the secret can sign new ones anyway, and an end date would only
+A node's never expires. Anyone with the secret can sign new ones anyway, and an end date would only
 stop a cluster that has run for years or whose clocks are wrong. To revoke, change the secret.
 
 Nodes of different releases must derive the same CA: its key and its name are a stored format.
