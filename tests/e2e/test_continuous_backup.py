@@ -41,7 +41,7 @@ def test_a_flipped_bit_in_the_keyspace_is_not_backed_up(tmp_path: Path) -> None:
         wait_for_backup(cluster, 2)
         (data,) = member.data_dir.glob("member/keyspace.*/data.mdb")
         with data.open("r+b") as file:
-            for found in re.finditer(value[:6000], file.read()):
+            for found in re.finditer(value[:3000], file.read()):
                 os.pwrite(file.fileno(), b"h", found.start())
         client.call("Put", rpc_pb2.PutRequest(key=b"makes a full backup due"))
         assert member.wait_for_exit(60) != 0
