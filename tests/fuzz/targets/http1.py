@@ -1,12 +1,14 @@
 """HTTP/1.1, WebSocket and the gateway's JSON, against http.client, wsproto and protobuf's JSON."""
 
 import json
+from decimal import Decimal
 from http.client import HTTPResponse
 from io import BytesIO
 from random import Random
 from types import SimpleNamespace
 
 from google.protobuf import json_format
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import DecodeError
 from wsproto.frame_protocol import FrameProtocol, Opcode
 
@@ -151,17 +153,32 @@ def json_request(path: bytes, *parts: bytes) -> None:
         return
     finished(read_message(json.dumps(dict_of(ours)), 0, again))
     assert again == ours
-    if unless(json_format.ParseError, json_format.Parse, text[:end], expected, True) is not None:
-        assert ours == expected or _loosely(dict_of(ours)) == _loosely(dict_of(expected))
+    content = _as_in_go(json.loads(text[:end], parse_float=_Number), expected.DESCRIPTOR)
+    if unless(json_format.ParseError, json_format.ParseDict, content, expected, True) is not None:
+        assert ours == expected
 
 
-def _loosely(value: object) -> object:
-    """Round large integers: the library takes `1e18` through a float, unlike Go."""
-    if isinstance(value, dict):
-        return {name: _loosely(member) for name, member in value.items()}
-    if isinstance(value, list):
-        return list(map(_loosely, value))
-    return float(value) if isinstance(value, str) and value.lstrip("-").isdecimal() else value
+class _Number(str):
+    __slots__ = ()
+
+
+def _as_in_go(content: dict, message: Descriptor) -> dict:
+    """Unlike Go, the library takes `1e18` through a float, and an enum's `"1"` for a number."""
+
+    def converted(value, field: FieldDescriptor):
+        if isinstance(value, list):
+            return [converted(item, field) for item in value]
+        if isinstance(value, dict):
+            return _as_in_go(value, field.message_type)
+        if not isinstance(value, str) or field.cpp_type == field.CPPTYPE_STRING:
+            return value
+        if field.enum_type and type(value) is str:
+            return value if value.isidentifier() else "UNKNOWN_NAME"
+        assert Decimal(value) % 1 == 0
+        return int(Decimal(value))
+
+    fields = {name: field for field in message.fields for name in (field.name, field.json_name)}
+    return {name: converted(content[name], fields[name]) for name in content if name in fields}
 
 
 def _json_seeds():
