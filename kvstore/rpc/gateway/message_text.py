@@ -7,6 +7,7 @@ field is examined once, and base64 is not searched for characters to escape.
 from binascii import b2a_base64
 from collections.abc import Callable
 from functools import partial
+from math import isfinite
 from typing import Any, Final, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -67,6 +68,10 @@ def _base64(data: bytes) -> str:
     return f'"{b2a_base64(data, newline=False).decode()}"'
 
 
+def _double(number: float) -> str:
+    return repr(number) if isfinite(number) else f'"{json_text(number)}"'
+
+
 def _quoted(number: int) -> str:
     return f'"{number}"'
 
@@ -76,7 +81,7 @@ _ENCODERS: Final[dict[int, _Encode]] = {
     FieldDescriptor.TYPE_BYTES: _base64,
     FieldDescriptor.TYPE_STRING: json_text,
     FieldDescriptor.TYPE_BOOL: {False: "false", True: "true"}.__getitem__,
-    FieldDescriptor.TYPE_DOUBLE: repr,
+    FieldDescriptor.TYPE_DOUBLE: _double,
     FieldDescriptor.TYPE_INT32: str,
     FieldDescriptor.TYPE_UINT32: str,
     FieldDescriptor.TYPE_INT64: _quoted,

@@ -25,6 +25,7 @@ SLICE_BYTES: Final = 8 * KIB
 _BASE64_BYTES: Final = 3 * 64 * KIB
 """A multiple of three, so that chunks need no base64 padding."""
 _FIELD_HEAD_BYTES_MAX: Final = 15
+_FIXED_BYTES: Final = {WireType.FIXED32: 4, WireType.FIXED64: 8}
 _STEP_FIELDS: Final = 1000
 _STEP_BYTES: Final = 256 * KIB
 _DRAIN_MARK: Final = Limits().watch_unsent_bytes_max // 4
@@ -228,10 +229,12 @@ def _whole_fields_bytes(window: bytes) -> int:
     end = 0
     while end < SLICE_BYTES:
         key, position = decode_varint(window, end)
-        value, position = decode_varint(window, position)
-        if key & 7 != WireType.VARINT:
-            assert key & 7 == WireType.LENGTH_DELIMITED, "etcd's API has no fixed-size fields"
-            position += value
+        if key & 7 in _FIXED_BYTES:
+            position += _FIXED_BYTES[key & 7]
+        else:
+            value, position = decode_varint(window, position)
+            if key & 7 == WireType.LENGTH_DELIMITED:
+                position += value
         if position > len(window):
             break
         end = position

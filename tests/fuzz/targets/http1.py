@@ -219,6 +219,7 @@ def _response_seeds():
     for size in (SLICE_BYTES - 20, SLICE_BYTES + 20):
         for path, fields in (
             ("/v3/kv/range", {"kvs": [{"key": b"k", "value": bytes(size)}]}),
+            ("/v3/kvstore/clients", {"others": {"loop_share": 0.1, "prefix": bytes(size)}}),
             ("/v3/auth/user/list", {"users": ["u" * size]}),
         ):
             yield [path.encode(), ROUTES[path].reply(**fields).SerializeToString(), b"\x12\0"]
