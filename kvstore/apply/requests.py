@@ -1,6 +1,6 @@
 """Decodes KV requests: the most common shapes manually, the rest with the protobuf library."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from kvstore.base.key_range import KeyRange
@@ -105,6 +105,18 @@ def put_of(message: rpc_pb2.PutRequest) -> PutRequest:
 def decode_put(raw: bytes) -> PutRequest:
     """Decode a put of any shape."""
     return put_of(rpc_pb2.PutRequest.FromString(raw))
+
+
+def txn_puts(request: rpc_pb2.TxnRequest) -> Iterator[rpc_pb2.PutRequest]:
+    """Yield the puts in both branches of a transaction and of its nested ones, in any order."""
+    unvisited = [request]
+    while unvisited:
+        txn = unvisited.pop()
+        for operation in [*txn.success, *txn.failure]:
+            if operation.HasField("request_put"):
+                yield operation.request_put
+            elif operation.HasField("request_txn"):
+                unvisited.append(operation.request_txn)
 
 
 def range_query(request: rpc_pb2.RangeRequest) -> RangeQuery:

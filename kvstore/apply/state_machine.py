@@ -38,6 +38,7 @@ from kvstore.apply.operations import Operations
 from kvstore.apply.permits import check_operation
 from kvstore.apply.receipts import CHANGED, UNCHANGED, Receipts
 from kvstore.apply.reply import Outcome, Reply
+from kvstore.apply.requests import txn_puts
 from kvstore.apply.stopwatch import Stopwatch
 from kvstore.apply.term_marks import Mark, TermMarks, load_marks, store_marks
 from kvstore.apply.txn import apply_txn
@@ -496,15 +497,5 @@ def _check_alarms(kind: int, payload: bytes, alarms: Alarms) -> None:
         raise Corrupt
     if alarms.is_raised(NOSPACE) and operation.cost_bytes:
         request = operation.decode(payload)
-        if not isinstance(request, rpc_pb2.TxnRequest) or txn_puts(request):
+        if not isinstance(request, rpc_pb2.TxnRequest) or any(True for _ in txn_puts(request)):
             raise SpaceExceeded
-
-
-def txn_puts(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether either branch of a transaction contains a put, including nested transactions."""
-    return any(
-        operation.WhichOneof("request") == "request_put"
-        or (operation.WhichOneof("request") == "request_txn" and txn_puts(operation.request_txn))
-        for branch in (request.success, request.failure)
-        for operation in branch
-    )

@@ -49,6 +49,7 @@ _INTERRUPTIONS = frozenset(("raft proposal dropped", "context deadline exceeded"
 _STORED_REFUSALS = (
     errors.LeaseNotFound,
     errors.LeaseExists,
+    errors.CapExceeded,
     errors.KeyNotFound,
     errors.Compacted,
     errors.FutureRevision,

@@ -5,10 +5,13 @@ indexes do not count, because etcd has them in memory, and neither does the unus
 pages, which etcd packs differently: a store that fits in etcd fits here.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 from kvstore.apply.alarms import NOSPACE
 from kvstore.apply.command import OperationKind
+from kvstore.apply.deep_txn import decode_txn
+from kvstore.apply.requests import decode_put, txn_puts
 from kvstore.base.errors import SpaceExceeded
 from kvstore.base.limits import KIB
 from kvstore.member import Member
@@ -34,11 +37,14 @@ class Quota:
         self._estimate_bytes = 0
         self._count_at_index = self._count_at_log_bytes = 0
 
-    def check(self, cost_bytes: int) -> None:
-        """Admit a request that may add `cost_bytes` to the keyspace.
+    def check(
+        self, cost_bytes: int, writes: Sequence[bytes] = (), *, are_txns: bool = False
+    ) -> None:
+        """Admit requests that may add `cost_bytes`; `writes` has them if they are puts or txns.
 
         Raises:
-            SpaceExceeded: it would exceed the quota; this also raises the NOSPACE alarm.
+            SpaceExceeded: they would exceed the quota. This also raises the NOSPACE alarm, unless
+                they may exceed a cap too: that must not stop the writes of others.
         """
         if self._quota_bytes < 0:
             return
@@ -54,8 +60,21 @@ class Quota:
             self._estimate_bytes = self._member.keyspace.exact_live_bytes() + cost_bytes
         if self._estimate_bytes < self._quota_bytes:
             return
-        self._raise_alarm()
+        if not self._may_exceed_a_cap(writes, are_txns=are_txns):
+            self._raise_alarm()
         raise SpaceExceeded
+
+    def _may_exceed_a_cap(self, writes: Sequence[bytes], *, are_txns: bool) -> bool:
+        """Only apply can tell for sure. Like the quota, this takes each put for a new key."""
+        caps = self._member.keyspace.tables.caps.prefixes
+        if not caps.by_prefix:
+            return False
+        if are_txns:
+            keys = [put.key for raw in writes for put in txn_puts(decode_txn(raw))]
+        else:
+            keys = [decode_put(raw).key for raw in writes]
+        size_bytes = sum(map(len, writes))
+        return any(cap.excess(len(keys), size_bytes) for key in keys for cap in caps.over(key))
 
     def _raise_alarm(self) -> None:
         raised = self._member.keyspace.tables.alarms.raised(NOSPACE)

@@ -121,17 +121,17 @@ class FastKvService(KvService):
     def on_put(self, call: UnaryCall, raw: bytes) -> None:
         if self._fits(len(raw)):
             if are_simple_puts((raw,)):
-                self._quota.check(PUT_COST_BYTES + len(raw))
+                self._quota.check(PUT_COST_BYTES + len(raw), [raw])
                 self._gather(call, OperationKind.SIMPLE_PUT, raw, 1, adds_data=True)
                 return
             bare = self._without_ids([raw])
             if len(bare[0]) < len(raw) and are_simple_puts(bare):
-                self._quota.check(PUT_COST_BYTES + len(raw))
+                self._quota.check(PUT_COST_BYTES + len(raw), [raw])
                 self._gather(call, OperationKind.PUT, raw, 1, adds_data=True)
                 return
             plan = requests.checked_put_plan(bare[0])
             if plan is not None:
-                self._quota.check(requests.cost_of_plan(plan))
+                self._quota.check(requests.cost_of_plan(plan), [raw])
                 self._gather(call, OperationKind.PUT, raw, 1, adds_data=True)
                 return
         super().on_put(call, raw)
@@ -144,7 +144,7 @@ class FastKvService(KvService):
         if not self._fits(max(map(len, raw))) or not are_simple:
             _one_by_one(calls, raw, self.on_put)
             return
-        self._quota.check(PUT_COST_BYTES * len(raw) + sum(map(len, raw)))
+        self._quota.check(PUT_COST_BYTES * len(raw) + sum(map(len, raw)), raw)
         self._propose_now(calls, kind, raw, len(raw))
 
     def _without_ids(self, raw: list[bytes]) -> list[bytes]:
@@ -164,7 +164,7 @@ class FastKvService(KvService):
             super().on_txn(call, raw)
         elif plan.is_write:
             cost = requests.cost_of_plan(plan)
-            self._check_quota(cost)
+            self._check_quota(cost, [raw])
             self._gather(call, OperationKind.TXN, raw, plan.longest, adds_data=cost > 0)
         elif plan.is_serializable:
             self._reply_plan(call, raw, plan, None)
@@ -198,7 +198,7 @@ class FastKvService(KvService):
                 )
             return
         cost, changes = checked
-        self._check_quota(cost)
+        self._check_quota(cost, raw)
         self._propose_now(calls, OperationKind.TXN, raw, changes)
 
     def _gather(

@@ -99,7 +99,7 @@ class KvService:
             request = decode_put(raw)
         except DecodeError as error:
             raise malformed(error) from error
-        self._quota.check(kv_checks.PUT_COST_BYTES + len(request.key) + len(request.value))
+        self._quota.check(kv_checks.PUT_COST_BYTES + len(request.key) + len(request.value), [raw])
         kv_checks.check_put(request)
         self._propose(OperationKind.PUT, call, raw)
 
@@ -137,7 +137,7 @@ class KvService:
         """Validate a transaction in slices, then propose it or serve it as a read."""
         request = kv_checks.parse_txn(raw, self._can_nest_deep)
         cost = yield from kv_checks.txn_cost(request)
-        self._check_quota(cost)
+        self._check_quota(cost, [raw])
         # A standby must take any revision that its source took. Other clusters reject the header.
         is_replayed = SESSION_HEADER in call.metadata
         yield from kv_checks.check_txn(
@@ -159,9 +159,9 @@ class KvService:
             for member in membership.members - membership.read_replicas
         )
 
-    def _check_quota(self, cost: int) -> None:
+    def _check_quota(self, cost: int, txns: list[bytes]) -> None:
         if cost:
-            self._quota.check(cost)
+            self._quota.check(cost, txns, are_txns=True)
 
     def _reply_read_txn(
         self, call: UnaryCall, request: rpc_pb2.TxnRequest, error: RpcError | None

@@ -8,6 +8,7 @@ import pytest
 
 from kvstore.base.errors import Code, SpaceExceeded, UnknownRequestId
 from kvstore.client import (
+    CapExceeded,
     Get,
     LeaseNotFound,
     OutcomeUnknown,
@@ -69,6 +70,10 @@ def test_each_kind_of_write_returns_the_result_of_its_one_execution(fate: Fate) 
         async with store.faults(fate):
             with pytest.raises(LeaseNotFound):
                 await client.put("k", "", lease=lease)
+        await client.cap_prefix("k", keys=1)
+        async with store.faults(fate):
+            with pytest.raises(CapExceeded):
+                await client.put("k2", "")
         assert store.revision == 5
 
     run(scenario)

@@ -7,8 +7,8 @@ from google.protobuf.empty_pb2 import Empty
 
 from kvstore.apply.prefix_caps import STEP_KEYS
 from kvstore.base.cluster_version import CAPS
-from kvstore.base.errors import Code, PermissionDenied, RootNotLimited, UserNotFound
-from kvstore.base.limits import Limits
+from kvstore.base.errors import Code, PermissionDenied, RootNotLimited, SpaceExceeded, UserNotFound
+from kvstore.base.limits import MIB, Limits
 from kvstore.client import CapExceeded, PrefixCap, UserCap
 from kvstore.wire.pb import rpc_pb2, v3election_pb2, v3lock_pb2
 from kvstore.wire.pb.rate_limits_pb2 import Cap, RateLimit
@@ -117,6 +117,19 @@ def test_caps_wait_for_their_cluster_version():
     lab, _, follower = cluster(version=CAPS - 1)
     refusal = lab.call(follower, SET_CAP, Cap(prefix=b"k", keys=1), Empty)
     assert f"needs cluster version {CAPS}" in refusal.text
+
+
+@pytest.mark.parametrize("key", [b"capped", b"other"])
+def test_a_write_that_exceeds_the_quota_raises_the_alarm_unless_it_exceeds_a_cap_too(key):
+    lab, leader, _ = cluster(version=CAPS, limits=Limits(quota_bytes=MIB))
+    lab.call(leader, SET_CAP, Cap(prefix=b"capped", size_bytes=100), Empty)
+    put = rpc_pb2.PutRequest(key=key, value=bytes(MIB))
+    txn = rpc_pb2.TxnRequest(success=[{"request_put": put}])
+    nested = rpc_pb2.TxnRequest(failure=[{"request_txn": txn}])
+    for path, request in (("KV/Put", put), ("KV/Txn", txn), ("KV/Txn", nested)):
+        assert lab.call(leader, path, request, Empty).text == SpaceExceeded.message
+    lab.elapse(0.5)
+    assert leader.node.member.keyspace.tables.alarms.any_raised == (key == b"other")
 
 
 def test_the_next_leader_finishes_a_count():
