@@ -25,6 +25,10 @@ from tests.support.clusters.process import KVSTORED, ClusterProcess
 FLOOD_S = 4.0
 HEAVY_FLOOD_S = 8.0
 HEAVY_THREADS = 16
+HOARDED_LEASES = 16_000
+"""Enough to fill the quota. A slow machine needs longer than `HEAVY_FLOOD_S` for them."""
+JSON_BODY = json.dumps({"key": b64encode(b"j").decode(), "unknown": [{}] * 100_000}).encode()
+"""Encoded once: that holds the GIL, which the polite user's threads need too."""
 PATIENCE_S = 3
 """The polite user's timeout, and the TTL of its lease."""
 SMALL_QUOTA = ("--quota-backend-bytes=2000000", "--auto-compaction-retention=10s")
@@ -38,6 +42,7 @@ class User:
         self._endpoint = endpoint
         self._compares_per_txn = compares_per_txn
         self._numbers = count()
+        self.grants_sent = 0
         self.channel = grpc.insecure_channel(endpoint, [("grpc.use_local_subchannel_pool", 1)])
         self._kv, self._auth = (
             rpc_pb2_grpc.KVStub(self.channel),
@@ -72,6 +77,7 @@ class User:
 
     def leases(self) -> None:
         grant, request = self._leases.LeaseGrant.future, rpc_pb2.LeaseGrantRequest(TTL=3600)
+        self.grants_sent += 20
         for call in [grant(request, metadata=self._token) for _ in range(20)]:
             call.result()
 
@@ -113,9 +119,8 @@ class User:
         stream.cancel()
 
     def json_bodies(self) -> None:
-        body = json.dumps({"key": b64encode(b"j").decode(), "unknown": [{}] * 100_000}).encode()
         url, headers = f"http://{self._endpoint}/v3/kv/range", {"Authorization": self._token[0][1]}
-        urllib.request.urlopen(urllib.request.Request(url, body, headers), timeout=60).close()
+        urllib.request.urlopen(urllib.request.Request(url, JSON_BODY, headers), timeout=60).close()
 
 
 FLOODS = ("lists", "compares", "wide_txns", "logins", "watches", "json_bodies")
@@ -185,6 +190,8 @@ def _does_harm(flood: str, *, is_capped: bool) -> bool:
         works = polite.use_every_service, lambda: polite.renew(lease)
         jobs = [pool.submit(_count_outcomes, work, 0.1, stop) for work in works]
         stop.wait(HEAVY_FLOOD_S)
+        while flood == "leases" and noisy.grants_sent < HOARDED_LEASES:
+            stop.wait(1.0)
         stop.set()
         outcomes = sum((job.result() for job in jobs), Counter())
     noisy.channel.close()
