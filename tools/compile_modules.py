@@ -28,8 +28,8 @@ MODULES = {
     " prefix_caps receipts state_machine stopwatch txn",
     "apply/fast": "operations planning replies runs short",
     "auth": "permissions store",
-    "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"
-    " kernel_tree lmdb_backend lmdb_page lmdb_txn pieces replaced_pages slices",
+    "backend": "budget bulk_tree checked_copy checked_file checked_tree checks file_space footprint"
+    " freelist kernel_tree lmdb_backend lmdb_page lmdb_txn pieces replaced_pages slices",
     "base": "fair_queue histogram key_range",
     "lease": "checkpointer expiry_queue lease_keys lessor",
     "member": "cluster failures keyspace lease_keeper member node",

@@ -3,7 +3,7 @@
     stream = header chunk, item chunks, end chunk          (docs/internals/formats/snapshot.md)
 
 Each chunk's CRC32C continues from the previous one, so a lost, repeated, altered or reordered chunk
-is detected immediately. Both sides work one chunk at a time, so the event loop is not blocked.
+is detected immediately. Both sides work one chunk at a time, in bounded memory.
 
 The format version of a snapshot is the cluster version of its state, so a member reads exactly the
 snapshots whose state it supports.
@@ -16,6 +16,7 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import accumulate
+from operator import lt
 from struct import Struct, error
 
 from google_crc32c import extend
@@ -61,6 +62,8 @@ _END = Struct("<QQ")
 
 _CHUNK_BYTES_MIN = 64
 _JOINED_BYTES_MAX = 128 * KIB
+
+_Items = list[tuple[bytes, bytes]]
 
 
 class CorruptSnapshot(ProtocolError):
@@ -264,21 +267,20 @@ class SnapshotBuilder:
         data = bytes(self._rest)
         self._wanted_bytes = 0
         items, rest = self._parse(data)
+        by_tree = self._by_tree(items)
         self._rest = bytearray(rest)
         self._backend.reserve(len(data), len(Tree))
-        txn = self._backend.begin_write()
+        txn = self._backend.begin_write(is_short=True)  # a commit would cost more than a chunk
         try:
-            for tree, key, value in items:
-                txn.append(tree, key, self._as_stored(tree, key, value))
+            for tree, records in by_tree:
+                txn.append_many(tree, records)
         except BaseException:
             txn.abort()
             raise
         txn.commit()
 
     def _as_stored(self, tree: Tree, key: bytes, value: bytes) -> bytes:
-        """Convert a record to the format of this keyspace."""
-        if self._version >= VALUES_ONCE:
-            return value
+        """Convert a record of cluster version 1 to the format of this keyspace."""
         if tree in HEADS:
             try:
                 return abridged(value, self._head_bytes_max)
@@ -288,8 +290,8 @@ class SnapshotBuilder:
             return self._format
         return value
 
-    def _parse(self, data: bytes) -> tuple[list[tuple[Tree, bytes, bytes]], bytes]:
-        """Return the complete, validated items in `data`, and the remaining bytes."""
+    def _parse(self, data: bytes) -> tuple[_Items, bytes]:
+        """Return the complete items in `data`, and the remaining bytes."""
         records = []
         offset = 0
         while len(data) - offset >= _ITEM.size:
@@ -302,28 +304,33 @@ class SnapshotBuilder:
             if end > len(data):
                 self._wanted_bytes = end - offset
                 break
-            key = data[key_from:value_from]
-            records.append((self._next_tree(key), key, data[value_from:end]))
+            records.append((data[key_from:value_from], data[value_from:end]))
             offset = end
         return records, data[offset:]
 
-    def _next_tree(self, key: bytes) -> Tree:
-        """Count an item; return its tree."""
-        if not self._missing:
-            raise CorruptSnapshot("more items than announced")
-        tree, count = self._missing[0]
-        if key <= self._last_key:
-            raise CorruptSnapshot(f"keys of {tree.name} out of order")
-        if len(key) != RECORD_KEY_BYTES and tree is schema.REVISIONS and self._version >= PIECES:
-            raise CorruptSnapshot(f"a revision of {len(key)} bytes")
-        self._items += 1
-        if count > 1:
-            self._missing[0] = (tree, count - 1)
-            self._last_key = key
-        else:
-            del self._missing[0]
+    def _by_tree(self, items: _Items) -> list[tuple[Tree, _Items]]:
+        """Count the items and check their order; return them as each tree stores them."""
+        by_tree = []
+        self._items += len(items)
+        while items:
+            if not self._missing:
+                raise CorruptSnapshot("more items than announced")
+            tree, count = self._missing.pop(0)
+            records, items = items[:count], items[count:]
+            keys = [key for key, _ in records]
+            if not all(map(lt, [self._last_key, *keys], keys)):
+                raise CorruptSnapshot(f"keys of {tree.name} out of order")
+            is_split = tree is schema.REVISIONS and self._version >= PIECES
+            if is_split and (wrong := set(map(len, keys)) - {RECORD_KEY_BYTES}):
+                raise CorruptSnapshot(f"a revision of {min(wrong)} bytes")
             self._last_key = b""
-        return tree
+            if len(records) < count:
+                self._missing.insert(0, (tree, count - len(records)))
+                self._last_key = keys[-1]
+            if self._version < VALUES_ONCE:
+                records = [(key, self._as_stored(tree, key, value)) for key, value in records]
+            by_tree.append((tree, records))
+        return by_tree
 
     def _end(self, body: bytes) -> None:
         if body != _END.pack(self._items, self._item_bytes) or self._missing or self._rest:

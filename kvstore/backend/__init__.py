@@ -8,7 +8,8 @@ Internal: not part of the public API.
   and `directory_lock` keeps other processes out.
 * **Checksums:** `checked_tree` reads records from the pages that `checked_file` has verified, which
   `lmdb_page` parses and `file_map` maps. `checks` keeps them in step with LMDB's transactions, with
-  the help of `freelist`. `page_sums` covers a checkpoint, and `checked_copy` a defragmentation.
+  the help of `freelist`. `page_sums` covers a checkpoint. `checked_copy` and `copy_file` write
+  a defragmented copy, and `bulk_tree` adds readahead for bulk work.
   `kernel_tree` hands a tree to the C kernel, which does the same reads faster. `damage` marks a
   keyspace in which a checksum was wrong.
 * **Tuning:** `pieces` and `freelist_throttle` keep LMDB's search for free pages short, and

@@ -172,6 +172,13 @@ class Backend(Protocol):
         """
         ...
 
+    def begin_bulk_read(self) -> ReadTxn:
+        """Return a view for long scans on another thread, whose slices are read ahead.
+
+        It lacks the shared transaction: call `commit_shared` first if that matters.
+        """
+        ...
+
     def peek(self) -> ReadTxn:
         """Return a transient view of all commits, valid until the next short write begins."""
         ...

@@ -1,92 +1,123 @@
-"""Compares a compacted copy with its source, so that the copy's checksums vouch for no damage.
+"""Writes a compacted copy of a commit from verified pages, so that it vouches for no damage.
 
-LMDB copies without verifying anything. It keeps the shape of each tree, and renumbers the pages.
+Like LMDB's own copy, which verifies nothing, it keeps the shape of each tree, renumbers the pages,
+and has no freelist. A page is written after all that it refers to.
 """
 
-import struct
-from functools import partial
-from pathlib import Path
+from array import array
+from collections.abc import Callable
+from struct import Struct
+from typing import Final
 
-from kvstore.backend import lmdb_page
 from kvstore.backend.checked_file import CheckedFile, Commit
-from kvstore.backend.freelist import Read
-from kvstore.backend.lmdb_file import read_metas
-from kvstore.backend.lmdb_page import HEADER_BYTES, child_at, key_at, node_count
-from kvstore.backend.page_sums import read_pages
-from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged
+from kvstore.backend.freelist import FIRST_PAGE
+from kvstore.backend.lmdb_page import (
+    child_at,
+    is_long,
+    key_at,
+    long_value_pages,
+    node_count,
+    node_offset,
+    value_offset,
+)
+from kvstore.backend.page_sums import sums_of_pages
 
-_WINDOW_PAGES = 64
-_NUMBER_BYTES = 8
-
-
-def is_faithful(source: CheckedFile, commit: Commit, copy: Path) -> bool:
-    """Whether the data file `copy` holds exactly the pinned `commit`. Blocks on the disk.
-
-    Raises:
-        KeyspaceDamaged: the source is damaged.
-    """
-    size = commit.meta.page_bytes
-    with copy.open("rb") as file:
-        try:
-            meta = read_metas(copy)[1]
-            window = _Window(partial(read_pages, file.fileno(), size), size, meta.last_page + 1)
-            roots = lmdb_page.parse_roots(window.read(meta.main_root, 1))
-            return roots.keys() == commit.roots.keys() and all(
-                root._replace(page=0) == roots[name]._replace(page=0)
-                and (not root.depth or _is_same(source, root.page, window, roots[name].page))
-                for name, root in commit.roots.items()
-            )
-        except KeyspaceDamaged:
-            raise
-        except (CorruptKeyspace, IndexError, struct.error):  # the copy is malformed
-            return False
+_BATCH_BYTES: Final = 1 << 20
+_NUMBER: Final = Struct("<Q")
+_CHILD_BYTES: Final = 6
+_OVERFLOW_HEADER: Final = Struct("<Q2xHI")
+"""The page's number, its flags, and the number of the value's pages."""
+_OVERFLOW_FLAG: Final = 0x04
+_ROOT_END: Final = Struct("<QQQ")
+"""The last fields of a tree's record: its overflow pages, its entries and its root."""
+_ROOT_END_OFFSET: Final = 24
 
 
-class _Window:
-    """Reads ahead, because after each system call this thread has to wait for the GIL."""
+class PageCopier:
+    """Copies one pinned commit. Blocks on the disk, and may raise `KeyspaceDamaged`."""
 
-    def __init__(self, read: Read, page_bytes: int, pages: int) -> None:
-        self._read = read
-        self._pages = pages
-        self._first, self._data = 0, b""
-        self.page_bytes = page_bytes
+    def __init__(
+        self, source: CheckedFile, commit: Commit, write: Callable[[bytearray], None]
+    ) -> None:
+        """`write` gets the pages that follow the meta pages, in order."""
+        self._source = source
+        self._commit = commit
+        self._write = write
+        self._size = commit.meta.page_bytes
+        self._batch_pages = _BATCH_BYTES // self._size
+        self.sums = array("I", [0] * FIRST_PAGE)
+        """The checksum of each page so far."""
+        self._queued: list[int] = []
+        """The source's pages of long values that are written next."""
+        self._lengths: list[int] = []
+        """For each of those, the number of its value's pages if it is the first, or else 0."""
+        self._overflow_pages = 0
 
-    def read(self, first: int, count: int) -> bytes:
-        if first + count > self._pages:
-            raise CorruptKeyspace(f"there is no page {first + count - 1}")
-        start, size = (first - self._first) * self.page_bytes, count * self.page_bytes
-        if start < 0 or start + size > len(self._data):
-            ahead = min(max(count, _WINDOW_PAGES), self._pages - first)
-            self._first, self._data, start = first, self._read(first, ahead), 0
-        return self._data[start : start + size]
+    def run(self) -> None:
+        """Write all trees, and last the page that lists them."""
+        main = self._source.page(self._commit.meta.main_root)
+        copy = bytearray(main)
+        for index in range(node_count(main)):
+            root = self._commit.roots[key_at(main, index)]
+            if root.depth:
+                # Counted anew: a value that LMDB has shortened in place keeps pages that it spares.
+                self._overflow_pages = 0
+                (page,) = self._copy([root.page], root.depth, root.overflow_pages > 0)
+                offset = value_offset(main, index) + _ROOT_END_OFFSET
+                _ROOT_END.pack_into(copy, offset, self._overflow_pages, root.entries, page)
+        self._append_numbered(copy)
 
+    def _copy(self, numbers: list[int], height: int, has_long_values: bool) -> list[int]:  # noqa: FBT001
+        """Copy subtrees of one height; return their new numbers."""
+        size, copied = self._size, []
+        for start in range(0, len(numbers), self._batch_pages):
+            pages = self._source.pages(numbers[start : start + self._batch_pages])
+            copy = bytearray(pages)
+            for at in range(0, len(pages) if height > 1 or has_long_values else 0, size):
+                page = pages[at : at + size]
+                if height == 1:
+                    self._queue_long_values(page, copy, at)
+                    continue
+                children = [child_at(page, index) for index in range(node_count(page))]
+                for index, child in enumerate(self._copy(children, height - 1, has_long_values)):
+                    node = at + node_offset(page, index)
+                    copy[node : node + _CHILD_BYTES] = child.to_bytes(_CHILD_BYTES, "little")
+            self._append_queued()
+            copied += self._append_numbered(copy)
+        return copied
 
-def _is_same(source: CheckedFile, number: int, copy: _Window, twin_number: int) -> bool:
-    page, twin = source.page(number), copy.read(twin_number, 1)
-    count = node_count(page)
-    described = slice(_NUMBER_BYTES, HEADER_BYTES + 2 * count)
-    if twin[:_NUMBER_BYTES] != twin_number.to_bytes(_NUMBER_BYTES, "little"):
-        return False
-    if page[described] != twin[described]:
-        return False
-    is_branch = lmdb_page.is_branch(page)
-    if not is_branch and not any(lmdb_page.is_long(page, index) for index in range(count)):
-        nodes = int.from_bytes(page[HEADER_BYTES - 2 : HEADER_BYTES], "little")
-        return page[nodes:] == twin[nodes:]
-    return all(
-        key_at(page, index) == key_at(twin, index)
-        and (
-            _is_same(source, child_at(page, index), copy, child_at(twin, index))
-            if is_branch
-            else source.value(page, index) == _value(copy, twin, index)
-        )
-        for index in range(count)
-    )
+    def _queue_long_values(self, leaf: bytes, copy: bytearray, at: int) -> None:
+        for index in range(node_count(leaf)):
+            if is_long(leaf, index):
+                first, count = long_value_pages(leaf, index)
+                number = len(self.sums) + len(self._queued)
+                _NUMBER.pack_into(copy, at + value_offset(leaf, index), number)
+                self._overflow_pages += count
+                for page in range(count):
+                    self._queued.append(first + page)
+                    self._lengths.append(0 if page else count)
+                    if len(self._queued) == self._batch_pages:
+                        self._append_queued()
 
+    def _append_queued(self) -> None:
+        if not self._queued:
+            return
+        copy, first = bytearray(self._source.pages(self._queued)), len(self.sums)
+        for at, length in enumerate(self._lengths):
+            if length:
+                _OVERFLOW_HEADER.pack_into(
+                    copy, at * self._size, first + at, _OVERFLOW_FLAG, length
+                )
+        self._queued, self._lengths = [], []
+        self._append(copy)
 
-def _value(copy: _Window, leaf: bytes, index: int) -> bytes:
-    if not lmdb_page.is_long(leaf, index):
-        return lmdb_page.value_at(leaf, index)
-    first, size = lmdb_page.long_value_at(leaf, index)
-    end = HEADER_BYTES + size
-    return copy.read(first, (end - 1) // copy.page_bytes + 1)[HEADER_BYTES:end]
+    def _append_numbered(self, pages: bytearray) -> list[int]:
+        first = len(self.sums)
+        for at in range(len(pages) // self._size):
+            _NUMBER.pack_into(pages, at * self._size, first + at)
+        self._append(pages)
+        return list(range(first, len(self.sums)))
+
+    def _append(self, pages: bytearray) -> None:
+        self.sums += sums_of_pages(pages, self._size)
+        self._write(pages)

@@ -20,9 +20,9 @@ from kvstore.backend.file_map import Mapped, map_file
 from kvstore.backend.freelist import FIRST_PAGE, Freelist
 from kvstore.backend.lmdb_file import META_BYTES, Meta, parse_meta
 from kvstore.backend.lmdb_page import HEADER_BYTES, NO_PAGE, Root, child_at, key_at, node_count
-from kvstore.backend.page_sums import PageSums, read_pages, sums_in_use, wrong_checksum
+from kvstore.backend.page_sums import PageSums, load_pages, read_pages, sums_in_use, wrong_checksum
 from kvstore.backend.pieces import PIECE_KEY_BYTES, piece_key
-from kvstore.backend.replaced_pages import slack_in, verify_replaced
+from kvstore.backend.replaced_pages import verify_replaced
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable, MemberFailed
 
@@ -104,6 +104,34 @@ class CheckedFile:
         if _extend(0, page) != self._sums[number]:
             raise self._damage.found(wrong_checksum(number, self._size))
         return page
+
+    def pages(self, numbers: list[int]) -> bytes:
+        """Return verified copies of pages, which are read together and without the GIL."""
+        if (native := self.native) is None:
+            self.read_ahead(numbers)
+            return b"".join([self.page(number) for number in numbers])
+        try:
+            return native.pages(self.for_kernel, array("Q", numbers).tobytes())
+        except native.PageError as error:
+            raise self.blame(error) from error
+
+    def each_page(self, numbers: list[int]) -> list[bytes]:
+        """Like `pages`, as a list."""
+        pages, size = self.pages(numbers), self._size
+        return [pages[index * size : (index + 1) * size] for index in range(len(numbers))]
+
+    def read_ahead(self, numbers: list[int]) -> None:
+        """Have pages loaded into the page cache. This may block on the disk."""
+        if (native := self.native) is None:
+            try:  # waits for them, because Python keeps the GIL during a page fault
+                load_pages(self._descriptor, self._size, numbers)
+            except CorruptKeyspace as problem:
+                raise self._damage.failed(problem) from problem
+        elif numbers:
+            try:
+                native.read_ahead(self.for_kernel, array("Q", numbers).tobytes())
+            except native.PageError as error:
+                raise self.blame(error) from error
 
     def blame(self, error: Exception) -> MemberFailed:
         """Record the damage that a `PageError` of the kernel reports; return the error to raise."""
@@ -218,13 +246,6 @@ class CheckedFile:
         if self.last.meta.main_root != NO_PAGE:
             self.page(self.last.meta.main_root)
 
-    def verify_all(self, commit: Commit) -> None:
-        """Verify every page of a pinned commit. Blocks on the disk."""
-        free = commit.freelist.free()
-        for number in range(FIRST_PAGE, commit.freelist.pages):
-            if not free[number]:
-                self.page(number)
-
     def close(self) -> None:
         """Unmap the file, so that removing it frees its blocks."""
         self._map = b""
@@ -265,11 +286,17 @@ class CheckedFile:
         root = roots.get(REVISIONS.value)
         if root is None or not root.depth:
             return 0
-        level = [root.page]
-        for _ in range(root.depth - 1):
-            pages = [self.page(number) for number in level]
-            level = [child_at(page, index) for page in pages for index in range(node_count(page))]
-        return slack_in(self.page, sorted(level), root)
+        return self._slack_below([root.page], root.depth, root)
+
+    def _slack_below(self, numbers: list[int], height: int, root: Root) -> int:
+        slack = 0
+        for page in self.each_page(numbers):
+            if height == 1:
+                slack += lmdb_page.slack_of(page, has_long_values=root.overflow_pages > 0)
+            else:
+                children = [child_at(page, index) for index in range(node_count(page))]
+                slack += self._slack_below(children, height - 1, root)
+        return slack
 
     def _enter(self, written: list[int], pages: int) -> None:
         """Take the checksums of the ascending pages `written`, in a file of `pages`."""

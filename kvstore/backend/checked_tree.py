@@ -126,7 +126,18 @@ class CheckedTree:
         value_bytes_max: int,
     ) -> Iterator[Records]:
         """Implement `Reader.scan_slices`; `step` is as for `scan`."""
-        size = FIRST_SLICE
+        return self.slices_from(pin, start, end, step, value_bytes_max, FIRST_SLICE)
+
+    def slices_from(  # noqa: PLR0913, PLR0917
+        self,
+        pin: "lmdb.Transaction[bytes]",
+        start: bytes,
+        end: bytes | None,
+        step: int,
+        value_bytes_max: int,
+        size: int,
+    ) -> Iterator[Records]:
+        """Like `scan_slices`, with a first slice of up to `size` records."""
         while (tree := self.for_kernel(pin)) is not None:
             keys, values, rest = tree.run(
                 tree.native.scan, tree.file, tree.state, start, end, step < 0, value_bytes_max, size
@@ -221,6 +232,8 @@ class CheckedTree:
     def _start_of_value(self, leaf: bytes, index: int, size: int) -> bytes:
         """Return at least the first `size` bytes of a value, from one page if they fit."""
         file = self._file
+        if not size:
+            return b""
         if size <= len(leaf) - HEADER_BYTES and is_long(leaf, index):
             first, value_bytes = long_value_at(leaf, index)
             return file.page(first)[HEADER_BYTES : HEADER_BYTES + min(size, value_bytes)]

@@ -316,11 +316,14 @@ def begin_directory(directory: Path) -> None:
 
 
 def adopt(
-    directory: Path, *, has_checksums: bool = False, verify: Callable[[], None] = lambda: None
+    directory: Path,
+    *,
+    has_checksums: bool = False,
+    verify: Callable[[PageSums | None], None] = lambda _: None,
 ) -> None:
     """Make the complete copy of an environment in `directory` durable, and checkpoint it.
 
-    `verify` is called after the checksums are taken, so that it sees any damage that they cover.
+    `verify` gets the checksums of what is in the file, before the checkpoint vouches for them.
 
     Raises:
         OSError: the disk failed; the directory must be removed.
@@ -332,7 +335,7 @@ def adopt(
         system_calls.sync(file.fileno())
         page = os.pread(file.fileno(), newest.page_bytes, (newest.txn_id & 1) * newest.page_bytes)
         sums = read_sums(file.fileno(), newest) if has_checksums else None
-    verify()
+    verify(sums)
     _write_durably(directory / CHECKPOINT_FILE, _encode_checkpoint(page, sums))
     _sync_directory(directory)
     _sync_directory(directory.parent)

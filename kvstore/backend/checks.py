@@ -5,6 +5,7 @@ from typing import Final
 
 import lmdb
 
+from kvstore.backend.bulk_tree import BulkTree
 from kvstore.backend.checked_file import CheckedFile, Commit
 from kvstore.backend.checked_tree import EMPTY, CheckedTree
 from kvstore.backend.damage import Damage
@@ -36,6 +37,14 @@ class Checked:
         self.pieces = count_in(roots)
         """The number of further pieces of long values, including the changes."""
         self.trees[REVISIONS].pieces = self.pieces
+
+    def for_bulk_reads(self) -> "Checked":
+        """Return the same commit, which must be the last one, with trees that read ahead."""
+        bulk = Checked(self.file, self.damage)
+        assert bulk.commit is self.commit
+        bulk.trees = {name: BulkTree(self.file, tree.root) for name, tree in self.trees.items()}
+        bulk.trees[REVISIONS].pieces = self.pieces
+        return bulk
 
     def blame(self, error: lmdb.Error) -> None:
         """Raise `KeyspaceDamaged` if damage explains an error of LMDB's."""

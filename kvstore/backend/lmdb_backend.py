@@ -9,7 +9,6 @@ is an error for `write`, but would be a SIGBUS for a write through the map.
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -17,7 +16,6 @@ import lmdb
 
 from kvstore.backend.address_space import largest_map_bytes, mapping
 from kvstore.backend.budget import Budget, live_bytes
-from kvstore.backend.checked_copy import is_faithful
 from kvstore.backend.checked_file import CheckedFile
 from kvstore.backend.checkpoint import (
     ENGINE_LOCK_FILE,
@@ -29,6 +27,7 @@ from kvstore.backend.checkpoint import (
     verify_pages,
 )
 from kvstore.backend.checks import Checked, Checks
+from kvstore.backend.copy_file import write_copy
 from kvstore.backend.damage import Damage
 from kvstore.backend.directory_lock import lock_directory
 from kvstore.backend.disk_space import free_bytes
@@ -193,6 +192,12 @@ class LmdbBackend:
         """Return a snapshot view; this commits the shared transaction."""
         self.commit_shared()
         return self._committed()
+
+    def begin_bulk_read(self) -> LmdbReadTxn:
+        """Return a view of the last LMDB commit, which reads ahead if it has checksums."""
+        self._check_usable()
+        pin, checked = self._pin()
+        return LmdbReadTxn(pin, self._trees, None if checked is None else checked.for_bulk_reads())
 
     def peek(self) -> LmdbReadTxn:
         """Return a transient view, into the shared transaction if there is one."""
@@ -384,13 +389,17 @@ class LmdbBackend:
             raise StorageFull(f"{wanted} bytes wanted, {free} free")
         pin, checked = self._pin()
         try:
-            self._copy(pin, checked, directory)
-            verify = partial(self._verify_copy, checked, directory)
             with translate_disk_full():
-                adopt(directory, has_checksums=self.has_checksums or adds_checksums, verify=verify)
+                if checked is not None:
+                    write_copy(checked, directory, (wanted - live) // 2)
+                else:
+                    self.env.copy(str(directory), compact=True, txn=pin)
+                    adopt(directory, has_checksums=adds_checksums)
+        except lmdb.Error as error:
+            raise _refusal(error) from error
         finally:
             pin.abort()
-        # LMDB bypasses the page cache for the copy; prefetch it so that it opens quickly.
+        # LMDB bypasses the page cache for its copy; prefetch it so that it opens quickly.
         with (directory / DATA_FILE).open("rb") as file:
             prefetch(file.fileno(), os.fstat(file.fileno()).st_size)
 
@@ -454,28 +463,6 @@ class LmdbBackend:
     def _verify_roots(self) -> None:
         if self._checks is not None:
             self._checks.verify_roots()
-
-    def _copy(
-        self, pin: "lmdb.Transaction[bytes]", source: Checked | None, directory: Path
-    ) -> None:
-        try:
-            self.env.copy(str(directory), compact=True, txn=pin)
-        except lmdb.Error as error:
-            if not _is_disk_full_error(error):
-                self._verify_source(source)
-            raise _refusal(error) from error
-
-    def _verify_copy(self, source: Checked | None, directory: Path) -> None:
-        copy = directory / DATA_FILE
-        if source is not None and not is_faithful(source.file, source.commit, copy):
-            self._verify_source(source)
-            raise MemberFailed(f"{copy} differs from the keyspace that was copied: check the disk")
-
-    def _verify_source(self, source: Checked | None) -> None:
-        """Raise if damage explains why a copy has failed."""
-        if source is not None:
-            self._verify_roots()
-            source.file.verify_all(source.commit)
 
     def _fits(self, upcoming_bytes: int, changes: int, deletes: int, *, frees_space: bool) -> bool:
         budget = self._budget

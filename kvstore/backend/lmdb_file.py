@@ -30,6 +30,10 @@ META_BYTES = _META.size
 PAGE_BYTES_MIN = 512
 PAGE_BYTES_MAX = 65536
 
+_META_START: Final = struct.Struct("<Q2xH4x II 8xQ")
+_DATABASE: Final = struct.Struct("<IHH QQQ QQ")
+"""MDB_db: padding, flags, depth; its branch, leaf and overflow pages; entries, root."""
+_INTEGER_KEYS_FLAG: Final = 0x08
 _PAGE_HEADER: Final = struct.Struct("<QHHHH")
 """MDB_page: page number, padding, flags, the ends of the lists of nodes and of free space."""
 _NODE: Final = struct.Struct("<HHHH")
@@ -85,6 +89,19 @@ def parse_meta(page: bytes, *, number: int) -> Meta:
     if page_number != number or not flags & _META_FLAG:
         raise CorruptKeyspace(f"meta page {number}: found page {page_number}, {flags=:#x}")
     return Meta(page_bytes, map_bytes, last, txn, free_root, main_root)
+
+
+def compacted_metas(source: Meta, trees: int, *, last_page: int) -> bytes:
+    """Return both meta pages of a file without free pages, whose last page lists the `trees`."""
+    size = source.page_bytes
+    freelist = _DATABASE.pack(size, _INTEGER_KEYS_FLAG, 0, 0, 0, 0, 0, _NO_PAGE)
+    main = _DATABASE.pack(0, 0, 1, 0, 1, 0, trees, last_page)
+    pages = []
+    for number in (0, 1):
+        start = _META_START.pack(number, _META_FLAG, MAGIC, FORMAT, source.map_bytes)
+        page = start + freelist + main + _NUMBER.pack(last_page) + _NUMBER.pack(number)
+        pages.append(page.ljust(size, b"\0"))
+    return b"".join(pages)
 
 
 def read_metas(data_file: Path) -> tuple[Meta, Meta]:

@@ -96,6 +96,23 @@ def long_value_at(page: bytes, index: int) -> tuple[int, int]:
     return first, int.from_bytes(page[node : node + 4], "little")
 
 
+def long_value_pages(leaf: bytes, index: int) -> tuple[int, int]:
+    """Return the first overflow page of a long value, and the number of its pages."""
+    first, size = long_value_at(leaf, index)
+    return first, (HEADER_BYTES + size - 1) // len(leaf) + 1
+
+
+def node_offset(page: bytes, index: int) -> int:
+    """Return where a node begins."""
+    return page[16 + 2 * index] + page[17 + 2 * index] * 256
+
+
+def value_offset(leaf: bytes, index: int) -> int:
+    """Return where the value of a node begins, or the number of its first overflow page."""
+    node = node_offset(leaf, index)
+    return node + 8 + leaf[node + 6] + leaf[node + 7] * 256
+
+
 def slack_of(leaf: bytes, *, has_long_values: bool) -> int:
     """Return the unused bytes of a leaf, and of the last page of each of its long values."""
     slack = leaf[14] + leaf[15] * 256 - leaf[12] - leaf[13] * 256

@@ -292,6 +292,11 @@ class MemoryBackend:
         self.commit_shared()
         return MemoryReadTxn(self._trees)
 
+    def begin_bulk_read(self) -> MemoryReadTxn:
+        """Return a view without the latest short writes."""
+        self._check_usable()
+        return MemoryReadTxn(self.committed)
+
     def peek(self) -> MemoryReadTxn:
         """Return a transient view, valid until the next short write."""
         self._check_usable()

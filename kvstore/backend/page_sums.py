@@ -17,13 +17,15 @@ from typing import Final
 
 from google_crc32c import extend
 
+from kvstore import kernel
 from kvstore.backend.freelist import FIRST_PAGE, Freelist
 from kvstore.backend.lmdb_file import Meta
 from kvstore.base.errors import CorruptKeyspace, KeyspaceUnreadable
 
 logger = logging.getLogger(__name__)
 
-_WINDOW_PAGES: Final = 64
+_WINDOW_PAGES: Final = 256
+_GAP_PAGES_MAX: Final = 8
 _RETRY_PAUSES_S: Final = (0.01, 0.1)
 """Short, because a commit reads on the event loop."""
 
@@ -62,14 +64,22 @@ def read_sums(descriptor: int, meta: Meta) -> PageSums:
     Raises:
         CorruptKeyspace: the freelist is malformed, or a page cannot be read.
     """
-    free = Freelist(meta, partial(read_pages, descriptor, meta.page_bytes)).free()
+    freelist = Freelist(meta, partial(read_pages, descriptor, meta.page_bytes))
+    free = freelist.free()
     table = array("I", [0]) * (meta.last_page + 1)
-    for start in range(FIRST_PAGE, len(table), _WINDOW_PAGES):
-        window = range(start, min(start + _WINDOW_PAGES, len(table)))
-        used = [page for page in window if not free[page]]
-        for page, crc in _sums_of(descriptor, meta.page_bytes, used):
-            table[page] = crc
-    return PageSums(meta.page_bytes, table)
+    size, end = meta.page_bytes, FIRST_PAGE
+    while (start := free.find(0, end)) >= 0:
+        end = free.rfind(0, start, start + _WINDOW_PAGES) + 1
+        table[start:end] = sums_of_pages(read_pages(descriptor, size, start, end - start), size)
+    return sums_in_use(size, table, freelist)
+
+
+def sums_of_pages(pages: bytes | bytearray, page_bytes: int) -> "array[int]":
+    """Return the checksum of each page."""
+    if kernel.native is not None:
+        return array("I", kernel.native.page_sums(pages, page_bytes))
+    data, starts = bytes(pages), range(0, len(pages), page_bytes)
+    return array("I", [extend(0, data[start : start + page_bytes]) for start in starts])
 
 
 def sums_in_use(page_bytes: int, sums: "array[int]", freelist: Freelist) -> PageSums:
@@ -94,6 +104,18 @@ def read_pages(descriptor: int, page_bytes: int, first: int, count: int) -> byte
     return data
 
 
+def load_pages(descriptor: int, page_bytes: int, numbers: list[int]) -> None:
+    """Bring pages into the page cache, with one read for neighbors. Raises like `read_pages`."""
+    runs: list[range] = []
+    for number in sorted(numbers):
+        if runs and number - runs[-1].stop <= _GAP_PAGES_MAX and len(runs[-1]) < _WINDOW_PAGES:
+            runs[-1] = range(runs[-1].start, number + 1)
+        else:
+            runs.append(range(number, number + 1))
+    for run in runs:
+        read_pages(descriptor, page_bytes, run.start, len(run))
+
+
 def _read_with_retries(descriptor: int, size: int, offset: int) -> bytes:
     pauses_s = list(_RETRY_PAUSES_S)
     while True:
@@ -116,6 +138,6 @@ def _sums_of(descriptor: int, size: int, pages: list[int]) -> Iterator[tuple[int
     """Yield each of the ascending `pages` with its CRC, from one read."""
     if pages:
         data = read_pages(descriptor, size, pages[0], pages[-1] + 1 - pages[0])
+        sums = sums_of_pages(data, size)
         for page in pages:
-            offset = (page - pages[0]) * size
-            yield page, extend(0, data[offset : offset + size])
+            yield page, sums[page - pages[0]]

@@ -7,7 +7,7 @@ absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file
 
 * `kernel.h` has the rules and the shared declarations, and `module.c` collects the functions.
 * `call.c` verifies pages with `crc32c.c`, and owns the memory and the failures of one call.
-* `tree.c` has lookups and cursors. `pages.c` and `slices.c` serve the backend.
+* `tree.c` has lookups and cursors. `pages.c`, `bulk.c` and `slices.c` serve the backend.
 * `nodes.h` parses pages. `commit.c` verifies a commit, and `lookup.c` reads one key.
 * `pieces.c` finds the pieces of a long value, for `tree.c` and `lookup.c`.
 * `encode.c` encodes the records and heads of a write batch.
@@ -58,6 +58,18 @@ class Native(Protocol):
 
     def page(self, file: File, number: int, /) -> bytes:
         """Return a verified copy of a page."""
+        ...
+
+    def pages(self, file: File, numbers: bytes, /) -> bytes:
+        """Return verified copies of pages, after `read_ahead`. A number has 8 bytes."""
+        ...
+
+    def read_ahead(self, file: File, numbers: bytes, /) -> None:
+        """Ask the system to load pages, without waiting for them."""
+        ...
+
+    def page_sums(self, pages: bytes | bytearray, page_bytes: int, /) -> bytes:
+        """Return the checksum of each page, in 4 bytes."""
         ...
 
     def get(  # noqa: PLR0913, PLR0917

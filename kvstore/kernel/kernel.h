@@ -219,6 +219,6 @@ PyObject *cursor_rest(const Cursor *cursor);
 
 extern PyMethodDef page_functions[], slice_functions[], select_functions[], hash_functions[];
 
-extern PyMethodDef commit_functions[], encode_functions[], lookup_functions[];
+extern PyMethodDef commit_functions[], encode_functions[], lookup_functions[], bulk_functions[];
 
 #endif

@@ -3,6 +3,7 @@
 #include "kernel.h"
 
 static PyMethodDef *const functions[] = {
+    bulk_functions,
     commit_functions,
     encode_functions,
     lookup_functions,

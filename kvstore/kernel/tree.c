@@ -77,6 +77,7 @@ static void read_pieces(Tree *tree, size_t size, uint8_t *copy) {
 Span value_of(Tree *tree, const Record *record, size_t size_max) {
     size_t size = Py_MIN(record->value_bytes, size_max);
     if (record->value) return (Span){record->value, size};
+    if (!size) return (Span){record->key.data, 0};
     Call *call = tree->call;
     Buffer *buffer = &tree->long_value;
     uint64_t pages = ((uint64_t)PAGE_HEADER_BYTES + size - 1) / call->page_bytes + 1;

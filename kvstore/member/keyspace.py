@@ -207,19 +207,24 @@ class Keyspace:
         self.readers += 1
         return view
 
-    def open_trees(self, *, is_for_client: bool = True) -> ReadTxn:
-        """Open a private read transaction over all trees. The caller must pass it to `close`.
+    def open_bulk_trees(self, *, is_for_client: bool) -> ReadTxn:
+        """Open a view of all trees for the scan worker. The caller must pass it to `close`.
 
         Raises:
             TooManyRequests: clients already hold too many readers.
         """
         self._admit(is_for_client=is_for_client)
-        trees = self.machine.backend.begin_read()
+        self.machine.backend.commit_shared()
+        return self.open_committed_trees()
+
+    def open_committed_trees(self) -> ReadTxn:
+        """Like `open_bulk_trees`, but for no client, and without the latest writes."""
+        trees = self.machine.backend.begin_bulk_read()
         self.readers += 1
         return trees
 
     def close(self, reader: _Reader) -> None:
-        """Close a reader from `open_view` or `open_trees`, which invalidates its iterators."""
+        """Close a long-lived reader, which invalidates its iterators."""
         reader.close()
         self.readers -= 1
 

@@ -28,42 +28,13 @@ from kvstore.member.recovery import Recovery
 from kvstore.member.repair.responder import Responder
 from kvstore.member.versions import ClusterVersions
 from kvstore.member.voter_keeper import VoterKeeper
+from kvstore.member.watch_history import KeyspaceHistory
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost
 from kvstore.raft.raft import Raft
-from kvstore.watch import Wanted, WatchHub
+from kvstore.watch import WatchHub
 
 logger = logging.getLogger(__name__)
-
-
-class KeyspaceHistory:
-    """The watch hub's `History`: the applied state, without deferred entries."""
-
-    def __init__(self, member: Member) -> None:
-        self._keyspace = member.keyspace
-
-    @property
-    def revision(self) -> int:
-        """The current revision."""
-        return self._keyspace.machine.store.revision
-
-    @property
-    def compact_revision(self) -> int:
-        """The oldest revision that can be replayed."""
-        return self._keyspace.machine.store.compact_revision
-
-    def changes(
-        self, wanted: Wanted, since: int, until: int, revisions_max: int
-    ) -> tuple[list[Changes], int]:
-        """Return a slice of changes, and the revision to continue from."""
-        return self._keyspace.applied_view().changes(
-            wanted.keys,
-            since,
-            until,
-            revisions_max,
-            with_previous=wanted.with_previous,
-            is_wanted=wanted.has_key,
-        )
 
 
 class Node:
@@ -119,7 +90,7 @@ class Node:
             flush_responses=flush_responses,
             round_confirmed=round_confirmed,
         )
-        history = KeyspaceHistory(member)
+        history = self._history = KeyspaceHistory(member, self._run_hub_step, self._fail_hub)
         self.hub = WatchHub(
             history,
             lambda revision: header(revision, member.consensus.term),
@@ -206,6 +177,7 @@ class Node:
         self.voters.tick()
         self.versions.tick()
         self._run_hub_step(partial(self.hub.tick, self._clock.monotonic()))
+        self._history.tick()
         self.recovery.tick()
         self.housekeeping.tick()
         self._auto_compaction.tick()
@@ -233,8 +205,11 @@ class Node:
         try:
             step()
         except Exception as cause:  # does not affect the log or the keyspace
-            self.hub.fail(request_failed(cause))
+            self._fail_hub(cause)
         member.metrics.watch_s += member.clock.monotonic() - started
+
+    def _fail_hub(self, cause: Exception) -> None:
+        self.hub.fail(request_failed(cause))
 
     def _watchers_fell_behind(self) -> None:
         if not self._is_catching_up:

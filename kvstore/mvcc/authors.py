@@ -176,7 +176,7 @@ def _stored_revisions(txn: Reader, start: int, end: int) -> Iterator[int]:
     """Yield those in [start, end) that have a record; skip the rest of a revision with many."""
     stop = encode_revision(end, 0)
     while start < end:
-        slices = txn.scan_slices(REVISIONS, encode_revision(start, 0), stop, value_bytes_max=1)
+        slices = txn.scan_slices(REVISIONS, encode_revision(start, 0), stop, value_bytes_max=0)
         records = next(slices, None)
         if records is None:
             return

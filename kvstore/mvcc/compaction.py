@@ -19,6 +19,7 @@ from typing import Final
 
 from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.backend.schema import KEYS, REVISIONS, Tree
+from kvstore.base import failpoint
 from kvstore.mvcc import meta
 from kvstore.mvcc.authors import Sweep
 from kvstore.mvcc.key_value import key_bytes_of, key_of
@@ -36,6 +37,9 @@ from kvstore.mvcc.revision import NEVER_COMPACTED, encode_revision, main_of
 
 _GARBAGE_MAX: Final = 1 << 17
 """Records that one round collects: 8 MB of memory."""
+_LOADED_BYTES_MAX: Final = 2 << 20
+_BYTES_PER_RECORD: Final = 4096
+"""A long value counts as many records, since each of its pages is freed and verified."""
 _PLACE_BYTES: Final = len(encode_revision(0, 0))
 _START_BYTES: Final = HISTORY_BYTES + 6
 """The start of a record, up to the length of its key. The scan reads no more."""
@@ -63,29 +67,94 @@ class Removal:
         """The key at which the scan resumes; None once it has passed the target."""
         self._garbage: list[bytes] = []
         """A heap of REVISIONS keys."""
+        self._loaded: list[bytes] = []
+        """The lowest of the garbage, in a heap of its own, whose pages are in memory."""
+        self._weights: dict[bytes, int] = {}
+        self.has_written = False
+        """Whether `write` was called after the last `read`."""
         self._is_deleting = False
         self._sweep = Sweep()
 
     def step(self, txn: WriteTxn, records_max: int) -> bool:
         """Process about `records_max` records; return whether all garbage is gone.
 
-        This does not affect any read, hash or watch at a readable revision.
+        This does not affect any read, hash or watch at a readable revision. A running member calls
+        `read` and `write` instead.
         """
-        if self._next is None and not self._is_deleting:
-            if _finish_old_chain(txn, records_max):
-                return False
-            if not has_garbage(txn):
-                return True
-            self._target = meta.get(txn, meta.COMPACT_REVISION, NEVER_COMPACTED)
-            removed = meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED)
-            self._next = encode_revision(max(removed, 0), 0)
+        if self._is_idle and not self._begin(txn, records_max):
+            return self._is_done(txn)
         left = records_max
         if not self._is_deleting:
             left = self._collect(txn, left)
             self._sweep.allow(len(self._garbage))
         if self._is_deleting:
-            self._delete(txn, left)
-        return self._next is None and not self._is_deleting and not has_garbage(txn)
+            self._delete(txn, self._loaded or self._garbage, left)
+        return self._is_done(txn)
+
+    @property
+    def needs_read(self) -> bool:
+        """Whether the next step is `read`, rather than `write`."""
+        if self._is_deleting:
+            return bool(self._garbage) and not self._loaded
+        return self._next is not None
+
+    def read(self, txn: Reader, records_max: int) -> None:
+        """Collect garbage, or load the pages of some, in any thread. `txn` sees each `write`."""
+        self.has_written = False
+        if self._is_deleting:
+            self._load(txn, records_max)
+        else:
+            self._collect(txn, records_max)
+            self._sweep.allow(len(self._garbage))
+
+    def write(self, txn: WriteTxn, records_max: int) -> bool:
+        """Like `step`, but delete only what `read` has loaded."""
+        self.has_written = True
+        if self._is_idle:
+            self._begin(txn, records_max)
+        else:
+            self._delete(txn, self._loaded, records_max)
+            failpoint.hit("removal_after_step")
+        return self._is_done(txn)
+
+    @property
+    def _is_idle(self) -> bool:
+        return self._next is None and not self._is_deleting
+
+    def _is_done(self, txn: Reader) -> bool:
+        return self._is_idle and not has_garbage(txn)
+
+    def _begin(self, txn: WriteTxn, records_max: int) -> bool:
+        """Start the scan for the latest compaction; return whether that was due."""
+        if _finish_old_chain(txn, records_max) or not has_garbage(txn):
+            return False
+        self._target = meta.get(txn, meta.COMPACT_REVISION, NEVER_COMPACTED)
+        removed = meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED)
+        self._next = encode_revision(max(removed, 0), 0)
+        return True
+
+    def _load(self, txn: Reader, records_max: int) -> None:
+        """Read the next garbage and its heads, whose pages LMDB looks at when it deletes them."""
+        garbage = self._garbage
+        marked = [heappop(garbage) for _ in range(min(records_max, len(garbage)))]
+        keys: list[bytes] = []
+        count = size = 0
+        for records in txn.get_slices(REVISIONS, [place[:_PLACE_BYTES] for place in marked]):
+            for record in records:
+                if record is not None:
+                    size += len(record)
+                    if len(record) > _BYTES_PER_RECORD:
+                        self._weights[marked[count]] = 1 + len(record) // _BYTES_PER_RECORD
+                    if len(marked[count]) > _PLACE_BYTES:
+                        keys.append(key_of(record, HISTORY_BYTES)[:CHUNK_BYTES])
+                count += 1
+            if size >= _LOADED_BYTES_MAX:
+                break
+        for _ in txn.get_slices(KEYS, keys, value_bytes_max=HEAD_BYTES):
+            pass
+        for place in marked[count:]:
+            heappush(garbage, place)
+        self._loaded = marked[:count]
 
     def _collect(self, txn: Reader, left: int) -> int:
         """Scan up to `left` records; return how many more this step may process."""
@@ -114,13 +183,12 @@ class Removal:
         self._next, self._is_deleting = None, True
         return left
 
-    def _delete(self, txn: WriteTxn, left: int) -> None:
-        garbage = self._garbage
+    def _delete(self, txn: WriteTxn, garbage: list[bytes], left: int) -> None:
         places: list[bytes] = []
         tombstones: list[bytes] = []
         while garbage and left > 0:
-            left -= 1
             place = heappop(garbage)
+            left -= self._weights.pop(place, 1)
             if len(place) == _PLACE_BYTES:
                 places.append(place)
             elif place.endswith(_TOMBSTONE_MARK):
@@ -130,7 +198,7 @@ class Removal:
         if tombstones:
             places = sorted({*places, *_delete_heads(txn, tombstones)})
         txn.delete_many(REVISIONS, places)
-        if garbage or not self._sweep.step(txn, self._target, left):
+        if garbage or self._garbage or not self._sweep.step(txn, self._target, left):
             return
         self._is_deleting = False
         removed = self._target

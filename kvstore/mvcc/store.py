@@ -45,6 +45,13 @@ class Store:
         """Return a transient view of the last commit, valid until the next write."""
         return self._view(self._backend.peek())
 
+    def history_in(self, txn: ReadTxn) -> ReadView:
+        """Return a view without caches, for any thread, of a commit that may not be the last."""
+        revision = meta.get(txn, meta.REVISION, FRESH_REVISION)
+        return ReadView(
+            txn, revision=revision, compact_revision=self.compact_revision, counts=None, cache=None
+        )
+
     def removal(self) -> Removal | None:
         """Return the `Removal` of compacted history, or None if there is nothing to remove."""
         if self._removed_revision < self.compact_revision:

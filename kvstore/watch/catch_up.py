@@ -6,7 +6,8 @@ latest revision becomes synced; the others go to the back of the queue.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from itertools import islice
 from typing import NamedTuple
 
@@ -14,7 +15,7 @@ from kvstore.base.fair_queue import FairQueue
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import KIB
 from kvstore.watch.encoding import WITH_PREVIOUS, EncodedEvent, event_fields, response_end, wanted
-from kvstore.watch.interfaces import History, Wanted
+from kvstore.watch.interfaces import ChangeBatch, History, Wanted
 from kvstore.watch.range_index import RangeIndex
 from kvstore.watch.stream import Watcher, WatchStream
 
@@ -39,6 +40,9 @@ class Backlog:
 
     def __len__(self) -> int:
         return len(self._queue)
+
+    def __contains__(self, watcher: Watcher) -> bool:
+        return watcher in self._queue
 
     def add(self, watcher: Watcher) -> None:
         """Append a watcher that is not already queued."""
@@ -107,8 +111,10 @@ class Replay:
             if self._events.get(watcher.keys) is None:
                 self._events.add(watcher.keys, [])
 
-    def read(self, history: History, until: int, revisions_max: int) -> None:
-        """Read the slice, which begins with the watcher that is furthest behind."""
+    def read(
+        self, history: History, until: int, revisions_max: int, done: Callable[[], None]
+    ) -> None:
+        """Read the slice, which begins with the watcher that is furthest behind; call `done`."""
         watchers, index = self._watchers, self._events
         since = min(watcher.next_revision for watcher in watchers)
         needed = Wanted(
@@ -116,9 +122,14 @@ class Replay:
             self._is_watched if len(index) > 1 else None,
             any(watcher.style & WITH_PREVIOUS for watcher in watchers),
         )
-        revisions, self._reached = history.changes(needed, since, until, revisions_max)
-        assert since < self._reached <= until + 1
-        only = None if len(index) > 1 else index.get(needed.keys)
+        history.read(needed, since, until, revisions_max, partial(self._take, since, until, done))
+
+    def _take(
+        self, since: int, until: int, done: Callable[[], None], revisions: ChangeBatch, reached: int
+    ) -> None:
+        assert since < reached <= until + 1
+        self._reached, index = reached, self._events
+        only = None if len(index) > 1 else index.get(self._watchers[0].keys)
         for revision, changes in revisions:
             for change in changes:
                 encoded = EncodedEvent(revision, change)
@@ -127,6 +138,7 @@ class Replay:
                     continue
                 for events in index.matching(change.key):
                     events.append(encoded)
+        done()
 
     def response(self, watcher: Watcher) -> Response:
         """Return the next response for `watcher`, which must belong to the batch."""

@@ -2,6 +2,7 @@
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Final, assert_never
 
 from kvstore.base.entropy import Entropy
@@ -75,6 +76,8 @@ class WatchHub:
         self._revision = history.revision
         self._synced: RangeIndex[WatcherGroup] = RangeIndex()
         self._backlog = Backlog(limits.catch_up_revisions_max)
+        self._reading: Replay | None = None
+        """The slice that `history` has yet to deliver."""
         self._future: dict[int, dict[Watcher, None]] = {}
         self._future_starts: list[int] = []
         self._streams: dict[WatchStream, None] = {}
@@ -147,6 +150,7 @@ class WatchHub:
         self._streams.clear()
         self._synced = RangeIndex()
         self._backlog = Backlog(self._limits.catch_up_revisions_max)
+        self._reading = None
         self._future.clear()
         self._future_starts.clear()
         self._progress_timers = ProgressTimers()
@@ -251,7 +255,7 @@ class WatchHub:
     @property
     def has_backlog(self) -> bool:
         """Whether `catch_up` has work to do."""
-        return len(self._backlog) > 0
+        return len(self._backlog) > 0 and self._reading is None
 
     def catch_up(self) -> None:
         """Replay one slice of history to some of the watchers that are behind.
@@ -259,13 +263,25 @@ class WatchHub:
         A watcher that reaches the latest revision becomes synced in the same step. A watcher whose
         next revision has been compacted is canceled.
         """
-        if not len(self._backlog):
+        if not self.has_backlog:
             return
         batch = self._servable(self._backlog.batch())
         if not batch:
             return
-        replay = Replay(batch, self._limits.watch_response_bytes_max)
-        replay.read(self._history, self._revision, self._limits.catch_up_revisions_max)
+        replay = self._reading = Replay(batch, self._limits.watch_response_bytes_max)
+        done = partial(self._slice_read, replay, batch)
+        replay.read(self._history, self._revision, self._limits.catch_up_revisions_max, done)
+
+    def _slice_read(self, replay: Replay, batch: list[Watcher]) -> None:
+        if replay is not self._reading:
+            return  # the hub has failed meanwhile
+        self._reading = None
+        # Watchers may have been canceled meanwhile, and history compacted.
+        self._send_slice(replay, self._servable([each for each in batch if each in self._backlog]))
+        if self.has_backlog:
+            self._wake()
+
+    def _send_slice(self, replay: Replay, batch: list[Watcher]) -> None:
         head = self._header(self._revision)
         sent_bytes = 0
         for watcher in batch:

@@ -32,6 +32,9 @@ Changes = tuple[int, Sequence[Change]]
 ChangeBatch = Sequence[Changes]
 """The changes of one apply transaction or one slice of history, in revision order."""
 
+SliceRead = Callable[[ChangeBatch, int], None]
+"""Gets a slice of history, and the first revision that was not scanned."""
+
 
 class Wanted(NamedTuple):
     """What some watchers need from history. The rest need not be read."""
@@ -54,13 +57,12 @@ class History(Protocol):
         """The oldest revision that can be replayed; -1 if nothing was ever compacted."""
         ...
 
-    def changes(
-        self, wanted: Wanted, since: int, until: int, revisions_max: int
-    ) -> tuple[ChangeBatch, int]:
-        """Return the wanted events in [since, until], and the revision to resume from.
+    def read(
+        self, wanted: Wanted, since: int, until: int, revisions_max: int, done: SliceRead
+    ) -> None:
+        """Pass the wanted events in [since, until] to `done`, now or in a later loop iteration.
 
-        Scans at most about `revisions_max` revisions. The second value is the first revision not
-        scanned, which is `until + 1` at the end.
+        Scans at most about `revisions_max` revisions. If a later read fails, so does the hub.
         """
         ...
 

@@ -348,6 +348,13 @@ def raw_scans(
             _, start = native.hash(file, trees, start, b"\xff", current, replaced, 0, work_max)
             yield
 
+    def batch() -> Iterator[None]:
+        first = random.choice((2, len(file[1]) - 3, (1 << 64) - 50))
+        numbers = array("Q", range(first, first + random.randrange(50))).tobytes()
+        native.read_ahead(file, numbers[: random.choice((-1, None))])
+        yield native.page_sums(native.pages(file, numbers)[:-1], random.choice((0, file[2])))
+
+    yield batch()
     yield from (scan(tree, random.random() < 0.5) for tree in trees)
     yield from (choose() for _ in range(6))
     yield hash_()

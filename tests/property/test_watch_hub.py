@@ -224,8 +224,10 @@ class HubMachine(RuleBasedStateMachine):
     def drain(self, number: int, count: int | None) -> None:
         self.client(number).drain(count)
 
-    @rule()
-    def catch_up(self) -> None:
+    @rule(is_slow=st.booleans())
+    def catch_up(self, is_slow: bool) -> None:
+        self.history.finish_read()
+        self.history.is_slow = is_slow
         self.hub.catch_up()
 
     @precondition(lambda self: self.history.revision > max(1, self.history.compact_revision))
@@ -252,7 +254,7 @@ class HubMachine(RuleBasedStateMachine):
                 break
             for client in self.open_clients:
                 client.drain(None)
-            self.hub.catch_up()
+            self.catch_up(is_slow=False)
         assert not self.hub.behind_count
         for client in self.open_clients:
             client.process(self.history.compact_revision)

@@ -16,21 +16,21 @@ from kvstore.backend.backend import Backend
 from kvstore.base import failpoint
 from kvstore.base.errors import RpcError, SpaceExceeded, Stopped, StorageFull, Unavailable
 from kvstore.base.ids import LogIndex
-from kvstore.base.limits import MIB
+from kvstore.base.limits import KIB
 from kvstore.member.interfaces import Keyspaces, Worker
 from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.maintenance.retention import Retention
 from kvstore.member.maintenance.snapshots import Snapshots
+from kvstore.member.maintenance.turns import take_turn
 from kvstore.member.member import Member
 from kvstore.raft.consensus import Entry, EntryKind
 from kvstore.raft.membership import decode_membership
 
 logger = logging.getLogger(__name__)
 
-_PAUSE_S = 0.005
-"""The pause between two slices, which gives requests priority."""
-_SLICE_S = 0.003
-_ENTRIES_BYTES = 1 * MIB
+_RETRY_S = 0.005
+_ENTRIES_BYTES = 256 * KIB
+"""Of one transaction, whose commit cannot be sliced."""
 _CHECK_INTERVAL_S = 10.0
 _AUTOMATIC_PAUSE_S = 3600.0
 """The time after an automatic defragmentation, even a failed one, in which no other starts."""
@@ -157,18 +157,24 @@ class Defragmentation:
     # --- catching up with the log
 
     def _catch_up(self) -> None:
+        if self._member.failure is None:
+            take_turn(self._member, self._slice)
+        elif self._copy is not None:
+            self._end(Stopped(), self._copy.backend)
+
+    def _slice(self, deadline: float) -> None:
         """Apply one slice of entries to the copy; once it has caught up, take the next step."""
         member, copy = self._member, self._copy
         assert copy is not None
-        if member.failure is not None or self._is_canceled:
-            self._end(Superseded() if self._is_canceled else Stopped(), copy.backend)
+        if self._is_canceled:
+            self._end(Superseded(), copy.backend)
             return
         if member.is_waiting_for_space:
             # Avoid a deadlock: the switch waits for that transaction, which needs the copy's space.
             self._end(SpaceExceeded("the disk has no space for writes beside a copy"), copy.backend)
             return
         try:
-            self._apply_slice(copy)
+            self._apply_slice(copy, deadline)
         except StorageFull as problem:
             self._end(SpaceExceeded(str(problem)), copy.backend)
             return
@@ -178,13 +184,15 @@ class Defragmentation:
     def _continue(self, copy: StateMachine) -> None:
         member, journal, index = self._member, self._journal, copy.applied.index
         if self._applying is not None:
-            member.scheduler.later(_PAUSE_S, self._catch_up)
+            self._catch_up()
         elif index < journal.oldest_index:
             self._end(Outrun(), copy.backend)
+        elif copy.backend.needs_checkpoint:  # or it could not reuse the pages that it replaces
+            self._make_durable(copy)
         elif index < journal.first_index:
             self._retention.read(LogIndex(index + 1), _ENTRIES_BYTES, partial(self._read, copy))
-        elif member.is_applying:
-            member.scheduler.later(_PAUSE_S, self._catch_up)
+        elif member.is_applying or index < member.machine.applied.index:
+            member.scheduler.later(_RETRY_S, self._catch_up)
         elif self._durable_index < journal.first_index:  # a start could not replay from there
             self._make_durable(copy)
         else:
@@ -195,17 +203,16 @@ class Defragmentation:
             self._applying = self._apply_steps(copy, entries)
         self._catch_up()
 
-    def _apply_slice(self, copy: StateMachine) -> None:
+    def _apply_slice(self, copy: StateMachine, deadline: float) -> None:
         """Apply entries to the copy for one time slice, or until none is left in memory."""
         member, journal = self._member, self._journal
-        deadline = member.clock.monotonic() + _SLICE_S
         while True:
             for _ in self._applying or ():
                 if member.clock.monotonic() >= deadline:
                     return
             self._applying = None
             index, upto = copy.applied.index, member.machine.applied.index
-            if not journal.first_index <= index < upto:
+            if not journal.first_index <= index < upto or copy.backend.needs_checkpoint:
                 return
             entries = journal.batch(LogIndex(index + 1), _ENTRIES_BYTES, upto=upto)
             self._applying = self._apply_steps(copy, entries)
@@ -280,7 +287,7 @@ class Defragmentation:
     def _end(self, error: RpcError | None, unused: Backend | None) -> None:
         if unused is not None:
             unused.close()
-            self._keyspaces.remove(self._generation)
+            self._snapshots.remove_later(self._generation)
         now = self._member.clock.monotonic()
         self._member.metrics.defragmentation.observe(now - self._started)
         if error is not None:

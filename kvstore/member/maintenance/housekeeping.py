@@ -6,26 +6,18 @@ Blocking work runs on the disk worker, and no step holds the event loop longer t
 import logging
 from collections.abc import Callable
 
-from kvstore.base.errors import CheckpointPending, StorageFull
+from kvstore.base.errors import StorageFull
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import KIB, MIB
 from kvstore.member.interfaces import Worker
+from kvstore.member.maintenance.removal import Remover
 from kvstore.member.maintenance.retention import Retention
 from kvstore.member.member import Member
-from kvstore.mvcc import Removal
 from kvstore.raft.journal import Journal
 from kvstore.wal import MaintenanceJob, WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
-_RETRY_S = 0.05
-_REMOVED_PER_STEP = 125
-"""The number of records removed between two checks of the clock."""
-_REMOVAL_SLICE_MIN_S = 0.001
-_REMOVAL_PAUSE_S = 0.003
-"""A write takes several loop iterations on each member, and would wait for a slice in each."""
-_PACED_S = 0.25
-"""For this long after a write, a short slice that has used up its time is followed by a pause."""
 _COMMIT_INTERVAL_S = 0.5
 """The longest that writes share an LMDB transaction, whose commit blocks the event loop."""
 _FULL_DISK_RETRY_S = 1.0
@@ -62,7 +54,6 @@ class Housekeeping:
         self._awaited_not_before = 0.0
         """When a checkpoint that somebody waits for may be tried again."""
         self._last_seen_index = self._checkpointed_index
-        self._paced_until = float("-inf")
         self._idle_at = float("inf")
         """When the member becomes idle, unless an entry after `_last_seen_index` is applied."""
         self._is_disk_full = False
@@ -70,14 +61,8 @@ class Housekeeping:
         self._wal_job_not_before = 0.0
         self._release_not_before = self._checkpointed_at + _RELEASE_INTERVAL_S
         self._commit_at = self._checkpointed_at + _COMMIT_INTERVAL_S
-        self._removal: Removal | None = None
-        self._slice_due_at: float | None = None
-        """When the next slice of the removal should run; None if none is scheduled."""
-        self._removing_since: float | None = None
-        self._waiting_for_removal: list[Callable[[], None]] = []
         self._retention = retention
-        member.register(on_applied=self._schedule_removal)
-        self._schedule_removal()
+        self._remover = Remover(member)
 
     @property
     def log_bytes(self) -> int:
@@ -86,8 +71,7 @@ class Housekeeping:
 
     def when_removed(self, action: Callable[[], None]) -> None:
         """Call `action` once all history compacted so far has been physically removed."""
-        self._waiting_for_removal.append(action)
-        self._schedule_removal()
+        self._remover.when_removed(action)
 
     def when_checkpointed(self, action: Callable[[], None]) -> None:
         """Call `action` once everything that is applied now is durable in the keyspace."""
@@ -118,8 +102,7 @@ class Housekeeping:
     def keyspace_replaced(self, index: LogIndex) -> None:
         """Continue with a new keyspace, which is durable up to `index`."""
         self._checkpointed_index = index
-        self._removal = None
-        self._schedule_removal()
+        self._remover.poll()
 
     # --- checkpoints and the log
 
@@ -127,7 +110,6 @@ class Housekeeping:
         applied, now = self._member.machine.applied.index, self._member.clock.monotonic()
         if applied != self._last_seen_index:
             self._last_seen_index = applied
-            self._paced_until = now + _PACED_S
             self._idle_at = now + _IDLE_S
         if self._is_checkpointing:
             return False
@@ -203,72 +185,3 @@ class Housekeeping:
         if not self._is_disk_full:
             logger.warning(what, extra={"why": str(problem)})
         self._is_disk_full = True
-
-    # --- removal of compacted versions
-
-    def _schedule_removal(self) -> None:
-        if self._removal is None:
-            self._removal = self._member.machine.store.removal()
-        if self._removal is None:
-            waiting, self._waiting_for_removal = self._waiting_for_removal, []
-            for action in waiting:
-                action()
-        elif self._slice_due_at is None:
-            self._slice_due_at = self._member.clock.monotonic()
-            self._member.scheduler.soon(self._remove_slice)
-
-    def _remove_slice(self) -> None:
-        due_at, self._slice_due_at = self._slice_due_at, None
-        if self._removal is None or due_at is None:
-            return
-        if self._member.is_applying or self._member.machine.backend.needs_checkpoint:
-            self._member.scheduler.later(_RETRY_S, self._schedule_removal)
-            return
-        clock, metrics = self._member.clock, self._member.metrics
-        started = clock.monotonic()
-        if self._removing_since is None:
-            self._removing_since = started
-        # A busy loop runs the slice late. Taking as long gives the removal a share of its time.
-        slice_s = min(max(started - due_at, _REMOVAL_SLICE_MIN_S), self._limits.slice_s)
-        try:
-            is_done = self._remove_until(self._removal, started + slice_s)
-        except StorageFull as problem:
-            self._member.keyspace.changed()
-            delay_s = _RETRY_S if isinstance(problem, CheckpointPending) else _FULL_DISK_RETRY_S
-            self._member.scheduler.later(delay_s, self._schedule_removal)
-            return
-        self._member.keyspace.changed()
-        now = clock.monotonic()
-        metrics.removal_slices_ms.observe(1000 * (now - started))
-        if is_done:
-            self._removal = None
-            metrics.removals_ms.observe(1000 * (now - self._removing_since))
-            metrics.removed_unix_s = clock.unix()
-            self._removing_since = None
-            logger.info("finished scheduled compaction")
-            self._schedule_removal()
-        elif slice_s < _REMOVAL_PAUSE_S and started + slice_s <= now < self._paced_until:
-            self._slice_due_at = now + _REMOVAL_PAUSE_S
-            self._member.scheduler.later(_REMOVAL_PAUSE_S, self._remove_slice)
-        else:
-            self._schedule_removal()
-
-    def _remove_until(self, removal: Removal, deadline: float) -> bool:
-        """Remove up to one batch of records by the deadline; return whether all are gone.
-
-        Raises:
-            StorageFull: there is no space for the next step; earlier steps are committed.
-        """
-        clock, backend = self._member.clock, self._member.machine.backend
-        for _ in range(0, self._limits.compaction_batch, _REMOVED_PER_STEP):
-            # May use the disk reserve, because removal is what frees space on a full disk.
-            backend.reserve(0, 0, removals=_REMOVED_PER_STEP, may_use_reserve=True)
-            txn = backend.begin_write(is_short=True)
-            is_done = removal.step(txn, _REMOVED_PER_STEP)
-            txn.commit()
-            self._member.metrics.removal_records += _REMOVED_PER_STEP
-            if is_done:
-                return True
-            if clock.monotonic() >= deadline:
-                return False
-        return False

@@ -5,32 +5,32 @@
              | "f" stream (u64)                          (member -> leader: this stream has failed)
              | "n" stream (u64)                          (the same, for lack of disk space)
 
-Only a few chunks are in flight, and each is handled in its own callback on both sides, so
-heartbeats and requests continue. The receiver builds the next generation next to its current
+The scan worker reads the chunks. Only a few are in flight, and each is stored in its own callback,
+so heartbeats continue. The receiver builds the next generation next to its current
 keyspace and makes it durable. The WAL's reset record then switches to it atomically: recovery finds
 one complete keyspace on either side of that record. Watchers resume at their next revision, from
 the new history.
 """
 
 import logging
+from collections import deque
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from struct import Struct
 
-from kvstore.apply import StateMachine, meta
+from kvstore.apply import StateMachine
 from kvstore.apply.snapshot import (
     CorruptSnapshot,
     SnapshotBuilder,
-    head_of,
-    snapshot_chunks,
     version_of,
 )
-from kvstore.backend.backend import Backend, ReadTxn
+from kvstore.backend.backend import Backend
 from kvstore.base import failpoint
 from kvstore.base.cluster_version import CHECKSUMS
 from kvstore.base.errors import ProtocolError, StorageFull
 from kvstore.base.ids import LogIndex, MemberId
+from kvstore.member.bulk_reader import BulkReader, take
 from kvstore.member.interfaces import Keyspaces, Worker
 from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.maintenance.retention import Retention
@@ -61,15 +61,19 @@ class _Outgoing:
     stream: int
     index: LogIndex
     """The applied index of the snapshot."""
-    txn: ReadTxn | None
-    """Open until all chunks are sent."""
+    reader: BulkReader
+    """Open until all chunks are read."""
     chunks: Iterator[bytes]
     linked_since: float | None
     """Identifies the link in use: chunks sent on an earlier link may have been lost."""
     sent: int = 0
     acked: int = 0
-    is_all_sent: bool = False
+    unsent: deque[bytes] = field(default_factory=deque)
     last_message_at: float = 0.0
+
+    @property
+    def is_all_sent(self) -> bool:
+        return self.reader.is_closed and not self.unsent
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +150,10 @@ class Snapshots:
         self._retire(former, self._generation)
         self._generation = generation
 
+    def remove_later(self, generation: int) -> None:
+        """Delete a closed keyspace on the disk worker."""
+        self._disk.submit(partial(self._keyspaces.remove, generation, in_steps=True), _ignore)
+
     def tick(self) -> None:
         """Send the next chunks, and abort transfers that have timed out."""
         now = self._member.clock.monotonic()
@@ -186,21 +194,21 @@ class Snapshots:
         if to in self._backoffs and self._member.clock.monotonic() < self._backoffs[to].until:
             return
         replicas = self._member.consensus.membership.read_replicas
-        reading = [peer for peer, sent in self._outgoing.items() if sent.txn is not None]
+        reading = [peer for peer, sent in self._outgoing.items() if not sent.is_all_sent]
         if to in replicas and len(replicas.intersection(reading)) >= _REPLICA_TRANSFERS_MAX:
             return
         if to in self._outgoing:
             self._end_outgoing(to)
         config = self._member.config
-        txn = self._member.keyspace.open_trees(is_for_client=False)
-        head = head_of(txn, config.cluster_id, meta.membership(txn))
+        reader = BulkReader.of_applied(self._member)
         chunk_bytes = config.limits.peer_frame_bytes_max - _FRAME_OVERHEAD_BYTES
+        head, chunks = reader.snapshot(config.cluster_id, chunk_bytes)
         self._next_stream += 1
         outgoing = self._outgoing[to] = _Outgoing(
             self._next_stream,
             head.index,
-            txn,
-            snapshot_chunks(txn, head, chunk_bytes_max=chunk_bytes),
+            reader,
+            chunks,
             self._member.cluster.linked_since.get(to),
             last_message_at=self._member.clock.monotonic(),
         )
@@ -232,20 +240,25 @@ class Snapshots:
     def _send_chunks(self, to: MemberId, outgoing: _Outgoing) -> None:
         links = self._member.links
         while (
-            not outgoing.is_all_sent
+            outgoing.unsent
             and outgoing.sent - outgoing.acked < _CHUNKS_IN_FLIGHT_MAX
             and links.has_capacity(to, Channel.SNAPSHOT)
         ):
-            chunk = next(outgoing.chunks, None)
-            if chunk is None:
-                outgoing.is_all_sent = True
-                self._close(outgoing)
-                return
+            chunk = outgoing.unsent.popleft()
             message = _NUMBERED.pack(_CHUNK, outgoing.stream, outgoing.sent) + chunk
             outgoing.sent += 1
             if not links.send(to, Channel.SNAPSHOT, message):
                 self._end_outgoing(to)
                 return
+        reader = outgoing.reader
+        if not (outgoing.unsent or reader.is_busy or reader.is_closed):
+            reader.run(partial(take, outgoing.chunks), partial(self._on_read, to, outgoing))
+
+    def _on_read(self, to: MemberId, outgoing: _Outgoing, chunks: list[bytes]) -> None:
+        outgoing.unsent += chunks
+        if not chunks:
+            outgoing.reader.close()
+        self._member.scheduler.soon(partial(self._send_more, to, outgoing))
 
     def _on_ack(self, sender: MemberId, stream: int, number: int) -> None:
         outgoing = self._outgoing.get(sender)
@@ -253,7 +266,6 @@ class Snapshots:
             return
         outgoing.acked = max(outgoing.acked, number + 1)
         outgoing.last_message_at = self._member.clock.monotonic()
-        # One callback per acknowledgment, so that reading chunks does not block the loop.
         self._member.scheduler.soon(partial(self._send_more, sender, outgoing))
 
     def _send_more(self, to: MemberId, outgoing: _Outgoing) -> None:
@@ -277,15 +289,9 @@ class Snapshots:
         outgoing = self._outgoing.pop(to)
         if not outgoing.is_all_sent:
             self._retention.release(to)
-        self._close(outgoing)
+        outgoing.reader.close()
         now = self._member.clock.monotonic()
         self._member.metrics.snapshots_sent.end(to, now, has_arrived=False)
-
-    def _close(self, outgoing: _Outgoing) -> None:
-        """Close the transfer's read transaction, if it is still open."""
-        txn, outgoing.txn = outgoing.txn, None
-        if txn is not None:
-            self._member.keyspace.close(txn)
 
     # --- the receiver's side
 
@@ -335,6 +341,7 @@ class Snapshots:
             self._drop_incoming(str(problem))
             self._report_failure(sender, stream)
             return
+        failpoint.hit("snapshot_after_chunk")
         incoming.next_number += 1
         incoming.last_message_at = self._member.clock.monotonic()
         self._acknowledge(incoming)
@@ -419,9 +426,10 @@ class Snapshots:
             if self._member.keyspace.readers:
                 self._member.scheduler.later(_FORMER_KEYSPACE_S, forget)
                 return
-            former.close()
-            self._disk.submit(partial(self._keyspaces.remove, generation, in_steps=True), _ignore)
+            self._disk.submit(former.close, _raise)  # unmapping takes long for a large file
+            self.remove_later(generation)
 
+        former.commit_shared()  # only this thread can end its write transaction
         self._member.scheduler.later(_FORMER_KEYSPACE_S, forget)
 
     def _refuse_for_space(self, sender: MemberId, stream: int, problem: StorageFull) -> None:
@@ -451,11 +459,16 @@ class Snapshots:
 
     def _discard(self, incoming: _Incoming) -> None:
         incoming.backend.close()
-        self._keyspaces.remove(incoming.generation)
+        self.remove_later(incoming.generation)
 
     def _report_failure(self, sender: MemberId, stream: int) -> None:
         message = _FAILURE.pack(_FAILED, stream)
         self._member.links.send(sender, Channel.SNAPSHOT, message)
+
+
+def _raise(result: BaseException | None) -> None:
+    if result is not None:
+        raise result
 
 
 def _ignore(result: object) -> None:

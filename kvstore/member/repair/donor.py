@@ -8,15 +8,16 @@ time, so nothing is queued here.
 import logging
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
-from kvstore.apply import StateMachine, meta
+from kvstore.apply import StateMachine
 from kvstore.apply.alarms import CORRUPT, Alarms
-from kvstore.apply.snapshot import head_of, snapshot_chunks
-from kvstore.backend.backend import Backend, ReadTxn
+from kvstore.backend.backend import Backend
 from kvstore.base.errors import CorruptWal, DamagedDataDirectory, MemberFailed, StorageFull
 from kvstore.base.ids import ClusterId, LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
+from kvstore.member.bulk_reader import BulkReader
 from kvstore.member.cluster import stored_membership
 from kvstore.member.maintenance.retention import Retention
 from kvstore.member.member import Member
@@ -35,7 +36,7 @@ class _Transfer:
     stream: int
     index: LogIndex
     """The applied index of the snapshot."""
-    txn: ReadTxn
+    reader: BulkReader
     chunks: Iterator[bytes]
     sent: int = 0
 
@@ -44,16 +45,11 @@ class Transfers:
     """The transfers of one keyspace: at most one for each recipient."""
 
     def __init__(
-        self,
-        cluster_id: ClusterId,
-        limits: Limits,
-        open_txn: Callable[[], ReadTxn],
-        close_txn: Callable[[ReadTxn], None],
+        self, cluster_id: ClusterId, limits: Limits, open_reader: Callable[[], BulkReader]
     ) -> None:
         self._cluster_id = cluster_id
         self._chunk_bytes = _FRAMES_PER_CHUNK * limits.peer_frame_bytes_max
-        self._open_txn = open_txn
-        self._close_txn = close_txn
+        self._open_reader = open_reader
         self._running: dict[MemberId, _Transfer] = {}
         self.begun = 0
 
@@ -67,21 +63,26 @@ class Transfers:
         transfer = self._running.get(recipient)
         return None if transfer is None else transfer.index
 
-    def next_chunk(self, request: Request, term: Term) -> Chunk:
-        """Return the chunk that the request names; one without data if that is out of order."""
+    def next_chunk(self, request: Request, term: Term, respond: Callable[[bytes], None]) -> None:
+        """Respond with the chunk that the request names; without data if that is out of order."""
         if request.chunk == 0:
             self.end(request.old)
             self._begin(request)
         transfer = self._running.get(request.old)
-        if transfer is None or (transfer.stream, transfer.sent) != (request.stream, request.chunk):
-            return Chunk(term, b"")
+        if (
+            transfer is None
+            or (transfer.stream, transfer.sent) != (request.stream, request.chunk)
+            or transfer.reader.is_busy
+        ):
+            respond(Chunk(term, b"").encode())
+            return
         transfer.sent += 1
-        return Chunk(term, next(transfer.chunks, b""))
+        transfer.reader.run(lambda: Chunk(term, next(transfer.chunks, b"")).encode(), respond)
 
     def end(self, recipient: MemberId) -> None:
         """End the transfer to `recipient`, if there is one."""
         if (transfer := self._running.pop(recipient, None)) is not None:
-            self._close_txn(transfer.txn)
+            transfer.reader.close()
 
     def close(self) -> None:
         """End all transfers."""
@@ -89,10 +90,9 @@ class Transfers:
             self.end(recipient)
 
     def _begin(self, request: Request) -> None:
-        txn = self._open_txn()
-        head = head_of(txn, self._cluster_id, meta.membership(txn))
-        chunks = snapshot_chunks(txn, head, chunk_bytes_max=self._chunk_bytes)
-        self._running[request.old] = _Transfer(request.stream, head.index, txn, chunks)
+        reader = self._open_reader()
+        head, chunks = reader.snapshot(self._cluster_id, self._chunk_bytes)
+        self._running[request.old] = _Transfer(request.stream, head.index, reader, chunks)
         self.begun += 1
         fields = {"to": f"{request.old:x}", "index": head.index, "cause": request.cause}
         logger.warning("a member has lost its keyspace, and fetches this one", extra=fields)
@@ -106,10 +106,7 @@ class Donor:
         self._member = member
         self._asked_at: dict[MemberId, float] = {}
         self.transfers = Transfers(
-            member.config.cluster_id,
-            member.config.limits,
-            lambda: member.keyspace.open_trees(is_for_client=False),
-            member.keyspace.close,
+            member.config.cluster_id, member.config.limits, partial(BulkReader.of_applied, member)
         )
 
     def offered_index(self, request: Request) -> LogIndex:
@@ -129,13 +126,12 @@ class Donor:
         applied = member.keyspace.applied_index
         return applied if applied >= base else LogIndex(0)
 
-    def next_chunk(self, request: Request) -> Chunk:
-        """Return the chunk that the request names."""
+    def next_chunk(self, request: Request, respond: Callable[[bytes], None]) -> None:
+        """Respond with the chunk that the request names."""
         self._asked_at[request.old] = self._member.clock.monotonic()
-        chunk = self.transfers.next_chunk(request, self._member.consensus.term)
+        self.transfers.next_chunk(request, self._member.consensus.term, respond)
         if (index := self.transfers.index_for(request.old)) is not None:
             self._retention.hold(request.old, index)
-        return chunk
 
     def tick(self) -> None:
         """End the transfers whose recipients are back, or gone."""
@@ -203,7 +199,9 @@ class WaitingDonor:
         ):
             return None
         if request.stream:
-            return transfers.next_chunk(request, applied.term).encode()
+            responses: list[bytes] = []
+            transfers.next_chunk(request, applied.term, responses.append)
+            return responses[0]
         return Response(
             verdict=Verdict.ABSENT,
             is_confirmed=False,
@@ -224,10 +222,7 @@ class WaitingDonor:
             newest = generations[0] if is_alone else max(generations, key=self._applied_index)
             backend = storage.keyspaces.open(newest)
             transfers = Transfers(
-                storage.identity.cluster_id,
-                storage.limits,
-                backend.begin_read,
-                lambda txn: txn.close(),
+                storage.identity.cluster_id, storage.limits, partial(_blocking_reader, backend)
             )
             self._opened = _machine_on(backend), transfers
 
@@ -235,6 +230,12 @@ class WaitingDonor:
         machine = _machine_on(self._storage.keyspaces.open(generation))
         machine.backend.close()
         return machine.applied.index
+
+
+def _blocking_reader(backend: Backend) -> BulkReader:
+    """Return a reader whose steps run at once, for a process that serves nothing else."""
+    txn = backend.begin_bulk_read()
+    return BulkReader(txn, lambda step, done: done(step()), txn.close)
 
 
 def _machine_on(backend: Backend) -> StateMachine:

@@ -52,8 +52,10 @@ class Responder:
         term = member.consensus.term
 
         def send_chunk() -> None:
-            is_offered = self._decide(request, is_trusted=is_trusted, is_confirmed=False).donor
-            respond((self.donor.next_chunk(request) if is_offered else Chunk(term, b"")).encode())
+            if self._decide(request, is_trusted=is_trusted, is_confirmed=False).donor:
+                self.donor.next_chunk(request, respond)
+            else:
+                respond(Chunk(term, b"").encode())
 
         if request.stream:
             run_or_stop(member, send_chunk)  # this keyspace may turn out to be damaged too

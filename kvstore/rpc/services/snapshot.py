@@ -1,15 +1,16 @@
-"""Maintenance/Snapshot: streams a backup of one pinned commit, interleaved with other requests."""
+"""Maintenance/Snapshot: streams a backup of one pinned commit, which the scan worker reads."""
 
 from collections.abc import Iterator
 from functools import partial
 
-from kvstore.apply import meta
 from kvstore.apply.backup_file import DIGEST_BYTES, framed
-from kvstore.apply.snapshot import head_of, snapshot_chunks
 from kvstore.base.errors import InvalidMessage, RpcError, Stopped
+from kvstore.base.fair_queue import Requester
 from kvstore.base.limits import KIB, MIB
 from kvstore.base.version import STORAGE_VERSION
 from kvstore.member import Member
+from kvstore.member.bulk_reader import BulkReader, take
+from kvstore.member.failures import request_failed
 from kvstore.rpc.call import IgnoredStream, StreamCall, StreamHandler
 from kvstore.rpc.grants import Grant
 from kvstore.rpc.pipeline import decoded
@@ -26,36 +27,33 @@ _BLOB_TAG = tag(3, WireType.LENGTH_DELIMITED)
 _VERSION = bytes_field(4, STORAGE_VERSION.encode())
 """Fields of SnapshotResponse, which the protobuf library would encode with two more copies."""
 _UNSENT_BYTES_MAX = 1 * MIB
-_SLICE_S = 0.002
-_PAUSE_S = 0.024
-"""The pause between slices, which limits a backup to about 8% of the loop's time."""
-_IDLE_PAUSE_S = 0.001
-"""The pause between slices while the member is otherwise idle."""
-_DRAIN_POLL_S = 0.05
+_CHECK_INTERVAL_S = 0.05
+"""How often a backup that waits for its client checks the client's rights and progress."""
 
 
 class SnapshotService(Service):
     """Opens the streams of `/etcdserverpb.Maintenance/Snapshot`."""
 
     def open_snapshot(self, call: StreamCall) -> StreamHandler:
-        return _Backup(self._member, call, self._access.grant(call))
+        return _Backup(self._member, call, self._access.grant(call), self._access.requester(call))
 
 
 class _Backup(IgnoredStream):
     """One Snapshot stream; its read transaction stays open until the stream closes."""
 
-    def __init__(self, member: Member, call: StreamCall, grant: Grant) -> None:
+    def __init__(
+        self, member: Member, call: StreamCall, grant: Grant, requester: Requester
+    ) -> None:
+        self._requester = requester
         self._grant = grant
         self._member = member
         self._call = call
         self._has_begun = False
-        self._pieces: Iterator[bytes] | None = None
+        self._reader: BulkReader | None = None
+        self._messages: Iterator[bytes] = iter(())
         self._is_closed = False
         self._stall_detector = StallDetector(member)
-        self._sent = 0
-        self._expected = 0
-        self._work_done = (0, 0)
-        """The member's commit index and range count at the end of the last slice."""
+        self._is_check_scheduled = False
 
     def message_received(self, message: bytes) -> None:
         """Begin the backup; the request has no fields, but must be valid."""
@@ -70,47 +68,56 @@ class _Backup(IgnoredStream):
         member = self._member
         if member.failure is not None:
             raise Stopped
-        self._txn = member.keyspace.open_trees()
+        self._reader = reader = BulkReader.of_applied(member, self._requester)
         self._started = member.clock.monotonic()
-        head = head_of(self._txn, member.config.cluster_id, meta.membership(self._txn))
-        chunks = snapshot_chunks(self._txn, head, chunk_bytes_max=_BLOB_BYTES - _FRAME_BYTES)
-        self._pieces = framed(chunks)
-        self._expected = member.keyspace.live_bytes + member.keyspace.index_bytes
-        self._send_slice()
+        _, chunks = reader.snapshot(member.config.cluster_id, _BLOB_BYTES - _FRAME_BYTES)
+        expected_bytes = member.keyspace.live_bytes + member.keyspace.index_bytes
+        self._messages = _responses(framed(chunks), expected_bytes)
+        self._read()
+
+    def drained(self) -> None:
+        """Continue, now that the client has taken most of what was sent."""
+        run_step(self._read, self._fail)
 
     def closed(self) -> None:
         """Release the read transaction because the client has disconnected."""
         self._end()
 
-    def _send_slice(self) -> None:
-        if self._is_closed or self._pieces is None:
+    def _read(self) -> None:
+        member, reader = self._member, self._reader
+        if reader is None or reader.is_busy:
             return
-        member, call = self._member, self._call
-        self._grant.check(member.keyspace.applied_auth, None)
-        if call.unsent_bytes > _UNSENT_BYTES_MAX:
-            if self._stall_detector.has_timed_out(call.unsent_bytes):
-                raise ClientStalled
-            step_later(member.scheduler, _DRAIN_POLL_S, self._send_slice, self._fail)
-            return
-        deadline = member.clock.monotonic() + _SLICE_S
-        for piece in self._pieces:
-            self._sent += len(piece)
-            is_digest = len(piece) == DIGEST_BYTES
-            # The exact size is unknown until the end, so estimate it; only the last chunk has 0.
-            left = 0 if is_digest else max(self._expected - self._sent, _BLOB_BYTES)
-            fields = (varint_field(2, left), _BLOB_TAG, encode_varint(len(piece)), piece, _VERSION)
-            call.send(b"".join(fields))
-            if member.clock.monotonic() >= deadline or call.unsent_bytes > _UNSENT_BYTES_MAX:
-                step_later(member.scheduler, self._pause_s(), self._send_slice, self._fail)
-                return
-        self._end()
-        call.finish()
+        unsent_bytes = self._call.unsent_bytes
+        if unsent_bytes <= _UNSENT_BYTES_MAX:
+            reader.run(
+                partial(take, self._messages),
+                lambda messages: run_step(partial(self._send, messages), self._fail),
+                lambda cause: self._fail(request_failed(cause)),
+            )
+        elif self._stall_detector.has_timed_out(unsent_bytes):
+            raise ClientStalled
+        elif not self._is_check_scheduled:
+            self._is_check_scheduled = True
+            step_later(member.scheduler, _CHECK_INTERVAL_S, self._check, self._fail)
 
-    def _pause_s(self) -> float:
-        """Return the pause before the next slice; longer if other requests were served."""
-        member, before = self._member, self._work_done
-        self._work_done = (member.consensus.commit_index, member.metrics.counts.ranges)
-        return _IDLE_PAUSE_S if self._work_done == before else _PAUSE_S
+    def _check(self) -> None:
+        self._is_check_scheduled = False
+        if not self._is_closed:
+            self._grant.check(self._member.keyspace.applied_auth, None)
+            self._read()
+
+    def _send(self, messages: list[bytes]) -> None:
+        if self._member.failure is not None:
+            raise Stopped
+        self._grant.check(self._member.keyspace.applied_auth, None)
+        if not messages:
+            self._end()
+            self._call.finish()
+            return
+        self._stall_detector = StallDetector(self._member)  # the same amount may be unsent again
+        for message in messages:
+            self._call.send(message)
+        self._read()
 
     def _fail(self, error: RpcError) -> None:
         self._end()
@@ -120,8 +127,18 @@ class _Backup(IgnoredStream):
         if self._is_closed:
             return
         self._is_closed = True
-        if self._pieces is not None:
-            self._pieces = None
-            self._member.keyspace.close(self._txn)
+        if self._reader is not None:
+            self._reader.close()
+            self._reader, self._messages = None, iter(())
             took_s = self._member.clock.monotonic() - self._started
             self._member.metrics.backup.observe(took_s)
+
+
+def _responses(pieces: Iterator[bytes], expected_bytes: int) -> Iterator[bytes]:
+    for piece in pieces:
+        expected_bytes -= len(piece)
+        # The exact size is unknown until the end, so estimate it; only the last chunk has 0.
+        left = 0 if len(piece) == DIGEST_BYTES else max(expected_bytes, _BLOB_BYTES)
+        yield b"".join(
+            (varint_field(2, left), _BLOB_TAG, encode_varint(len(piece)), piece, _VERSION)
+        )

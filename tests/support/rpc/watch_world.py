@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from kvstore.mvcc.event import Event
 from kvstore.watch import Wanted, WatchHub
@@ -38,6 +39,9 @@ class ListHistory:
         self.log: list[tuple[int, list[Event]]] = []
         self.live: dict[bytes, kv_pb2.KeyValue] = {}
         self.compact_revision = -1
+        self.is_slow = False
+        """Whether reads wait for `finish_read`."""
+        self.unfinished = None
         self.reads: list[tuple[int, int]] = []
 
     @property
@@ -93,6 +97,16 @@ class ListHistory:
     def compact(self, revision: int) -> None:
         assert self.compact_revision < revision <= self.revision
         self.compact_revision = revision
+
+    def read(self, wanted, since, until, revisions_max, done) -> None:
+        self.unfinished = partial(done, *self.changes(wanted, since, until, revisions_max))
+        if not self.is_slow:
+            self.finish_read()
+
+    def finish_read(self) -> None:
+        finish, self.unfinished = self.unfinished, None
+        if finish is not None:
+            finish()
 
     def changes(
         self, wanted: Wanted, since: int, until: int, revisions_max: int

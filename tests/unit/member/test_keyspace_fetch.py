@@ -252,16 +252,18 @@ def test_a_transfer_holds_one_reader_and_ends_when_it_is_abandoned():
 
 
 def test_a_donor_that_finds_its_own_keyspace_damaged_stops(monkeypatch):
-    def damaged_chunk(request):
+    def damaged_chunk(*_):
         raise DAMAGE
 
     lab = RepairLab()
     _, _, request = damaged_follower(lab)
     donor, responses = lab.leader(), []
     donor.is_damaged = True
-    monkeypatch.setattr(donor.node.repairs.donor, "next_chunk", damaged_chunk)
+    monkeypatch.setattr("kvstore.apply.snapshot._encode_header", damaged_chunk)
     donor.node.repairs.serve(replace(request, stream=1).encode(), True, responses.append)
-    assert (responses, donor.node.member.failure) == ([], DAMAGE)
+    member = donor.node.member
+    lab.elapse(0.01)
+    assert (responses, member.failure) == ([], DAMAGE)
 
 
 def test_a_member_that_a_corrupt_alarm_names_offers_nothing():

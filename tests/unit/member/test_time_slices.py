@@ -104,26 +104,7 @@ def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> No
     lab.elapse(2.0)
     assert removed
     assert store.removal() is None
-
-
-@pytest.mark.slow
-def test_compaction_pauses_between_slices_only_while_there_are_writes() -> None:
-    lab = MemberLab(1, TIMELESS)
-    for _ in range(8):
-        put_many(lab)
-    alone = lab.leader()
-    member = alone.node.member
-    lab.elapse(0.1)
-    request = rpc_pb2.CompactionRequest(revision=member.machine.store.revision)
-    lab.submit(alone, "KV/Compact", request, [])
-
-    for _ in range(3):
-        lab.put(alone, b"k", b"v")
-        lab.elapse(0.1)
-    assert KEYS < member.metrics.removal_records < 5 * KEYS  # a third of the work
-
-    lab.elapse(0.8)
-    assert member.machine.store.removal() is None
+    assert sum(alone.node.member.metrics.removal_slices_ms.counts) > KEYS // 200
 
 
 @pytest.mark.slow

@@ -220,3 +220,14 @@ def test_a_watcher_does_not_wait_for_each_watcher_of_another_client() -> None:
         world.hub.catch_up()
 
     assert revisions(sink.take_new()) == list(range(last - 9, last + 1))
+
+
+def test_a_watcher_that_is_canceled_while_its_slice_is_read_gets_none_of_it() -> None:
+    world = World()
+    world.watch(watch_id=7, start_revision=world.put(b"k"))
+    world.history.is_slow = True
+    world.hub.catch_up()
+    world.stream.cancel(7)
+    world.history.finish_read()
+    world.put(b"k")
+    assert [len(response.events) for response in world.new()] == [0, 0]
