@@ -8,7 +8,6 @@ and stopped. No acknowledged write may be lost, and carts must expire on time.
 import argparse
 import contextlib
 import json
-import math
 import shutil
 import signal
 import tempfile
@@ -43,8 +42,6 @@ class Cart:
     stored_at: float
     seen_at: float = 0.0
     gone_at: float = 0.0
-    paused_s: float = 0.0
-    """How long the only member was down. TTLs pause then, since nobody can renew a lease."""
 
     @property
     def late_s(self) -> float:
@@ -65,7 +62,6 @@ class Shop:
         self.customers = Customers(self.machines, pause_s=0.5)
         self.carts: list[Cart] = []
         self.written_bytes = 0
-        self._grown_at = math.inf
         self._releases: list[Release] = []
         self._stopping = threading.Event()
         self._observer = threading.Thread(target=self._observe)
@@ -88,7 +84,6 @@ class Shop:
             machine.configure(self.machines, secret)
         self.running = self.machines
         self.start()
-        self._grown_at = time.monotonic()
 
     def deploy(self) -> None:
         old, new = self._releases[-1], self._next_release()
@@ -121,7 +116,6 @@ class Shop:
         return release
 
     def _observe(self) -> None:
-        answered_at = 0.0
         while not self._stopping.wait(POLL_S):
             for cart in [cart for cart in self.carts if not cart.gone_at]:
                 asked_at = time.monotonic()
@@ -131,14 +125,6 @@ class Shop:
                         cart.seen_at = asked_at
                     elif code == 404:
                         cart.gone_at = time.monotonic()
-                    if code != 503:
-                        self._note_silence(answered_at, answered_at := time.monotonic())
-
-    def _note_silence(self, began: float, ended: float) -> None:
-        for cart in self.carts:
-            silent_s = min(ended, self._grown_at) - max(began, cart.stored_at)
-            if not cart.gone_at and silent_s > 3 * POLL_S:
-                cart.paused_s += silent_s - POLL_S
 
     def check_orders(self) -> str:
         customers = self.customers
@@ -161,9 +147,9 @@ class Shop:
         carts = self.carts
         wait_until(lambda: all(cart.gone_at for cart in carts), what="expiry", timeout_s=TIMEOUT_S)
         assert [cart for cart in carts if cart.gone_at < cart.sent_at + CART_TTL_S] == []
-        assert [cart for cart in carts if cart.late_s - cart.paused_s > LATE_S_MAX] == []
-        each = ", ".join(f"{cart.late_s:.0f} ({cart.paused_s:.0f})" for cart in carts)
-        return f"no TTL ended early; seconds late (and without a member): {each}"
+        assert [cart for cart in carts if cart.late_s > LATE_S_MAX] == []
+        each = ", ".join(f"{cart.late_s:.0f}" for cart in carts)
+        return f"no TTL ended early; seconds late: {each}"
 
     def stop(self) -> None:
         for replica in self.running:
