@@ -165,6 +165,10 @@ class Explorer:
         target.tries[kind] += 1
         weights = [_UNRIVALED + route.moment.rivalry for route in target.routes]
         [route] = rng.choices(target.routes, None if kind in Fault.REQUESTS else weights)
+        if kind is Fault.PARTITION and (detour := self._planner.detour(route.moment, rng)):
+            faults = (*route.plan.faults, *detour)
+            if len(faults) <= self._max_faults and rng.randrange(3):
+                return Plan(route.plan.seed, faults)
         fault = self._planner.at(route.moment, kind, rng)
         if fault.request and kind not in Fault.REQUESTS:
             # Early rather than late: the interval may end with a wait for the other workers.

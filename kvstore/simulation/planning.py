@@ -252,6 +252,25 @@ class Planner:
         companion = self.at(moment, self._kind(moment, rng), rng)
         return companion if companion.kind in Fault.REQUESTS else replace(companion, delay_s=0.0)
 
+    def detour(self, read: Moment, rng: Random) -> list[PlannedFault]:
+        """Return faults that send a serializable read to a member that was cut off earlier.
+
+        A worker leaves its member as that is cut off, and comes back after it has failed over from
+        the others. There are none if the run or the kinds of faults do not allow that.
+        """
+        own = read.trigger
+        earlier = [t for t in read.run[: read.position] if t.worker == own.worker]
+        earlier = [trigger for trigger in earlier if not trigger.is_renewal]
+        if not (own.is_serializable and earlier and Fault.LOSE_REQUEST in self.kinds):
+            return []
+        first = rng.choice(earlier[: len(earlier) // 3 + 1])  # so that the member falls far behind
+        duration_s = self.durations.rounded(own.at_s - first.at_s + _CLIENT_TIMEOUT_S)
+        lost = first.request, own.request + 1, own.request + 2  # the first is sent twice
+        return [
+            PlannedFault(Fault.PARTITION, own.worker, first.request, 0.0, duration_s),
+            *(PlannedFault(Fault.LOSE_REQUEST, own.worker, number, 0.0, 0.0) for number in lost),
+        ]
+
     def _kind(self, moment: Moment, rng: Random) -> Fault:
         return rng.choices(self.kinds, [self.weight(k, moment.trigger) for k in self.kinds])[0]
 
