@@ -36,6 +36,10 @@ class Input(NamedTuple):
         return cls(check, [literal_eval(part) for part in parts])
 
 
+class Refused(list[bytes]):
+    """The parts of a seed that is invalid on purpose. All other seeds must be accepted."""
+
+
 def padded(part: bytes, size: int) -> bytes:
     """Return the first `size` bytes, with zeros for those that are missing."""
     return part[:size].ljust(size, b"\0")

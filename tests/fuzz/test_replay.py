@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fuzz.inputs import Input
+from tests.fuzz.inputs import Input, Refused
 from tests.fuzz.targets import NAMES, RESOURCES, Target
 
 _FINDINGS = sorted(Path(__file__).with_name("findings").glob("*/*.txt"))
@@ -16,14 +16,14 @@ def _case(name: str, *arguments: object, **options: str):
 
 
 @pytest.mark.parametrize("name", [_case(name) for name in NAMES])
-def test_each_check_has_seeds_and_passes_them(name):
+def test_each_check_accepts_exactly_its_valid_seeds(name):
     with RESOURCES:
         target = Target(name)
         seeds = target.seeds()
         assert {seed.check for seed in seeds} == set(target.checks)
         for seed in seeds:
             assert Input.decode(seed.encode()) == seed
-            target.run(seed)
+            assert target.run(seed) == (not isinstance(seed.parts, Refused)), seed
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@
 
 A module has `PARSERS`, the patterns of the files in `kvstore` whose coverage guides the fuzzer, and
 `CHECKS`, which maps each check to the function that generates its seeds. A check takes one or more
-byte strings. Any exception that it raises is a finding. `HANDLERS` are files that parse on the
-side: they guide the fuzzer too, but are left out of the reported coverage.
+byte strings, and returns whether the parser accepted them. Any exception is a finding. `HANDLERS`
+parse on the side: they guide the fuzzer too, but are not in the reported coverage.
 """
 
 from contextlib import ExitStack
@@ -28,13 +28,13 @@ class Target:
 
     def seeds(self) -> list[Input]:
         return [
-            Input(check.__name__, list(parts))
+            Input(check.__name__, parts)
             for check, generate in self._seeds.items()
             for parts in generate()
         ]
 
-    def run(self, case: Input) -> None:
-        self.checks[case.check](*case.parts)
+    def run(self, case: Input) -> bool:
+        return self.checks[case.check](*case.parts)
 
 
 def _files(patterns: tuple[str, ...]) -> list[str]:

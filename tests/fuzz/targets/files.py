@@ -33,7 +33,7 @@ from kvstore.wal.record import RecordType
 from kvstore.wal.recovery import recover
 from kvstore.wal.segment import HEADER_BYTES, Segment
 from kvstore.wire.pb import auth_pb2, kv_pb2
-from tests.fuzz.inputs import padded, patched, segments, unless
+from tests.fuzz.inputs import Refused, padded, patched, segments, unless
 from tests.support.storage.keyspace import Keyspace
 
 PARSERS = (
@@ -52,18 +52,18 @@ _SEGMENT, _HEADER_PATCH, _DAMAGE, _LOSS = b"S", b"H", b"D", b"L"
 _BAD_WAL = (CorruptWal, DamagedDataDirectory, WrongDataDirectory)
 
 
-def wal(*parts: bytes) -> None:
+def wal(*parts: bytes) -> bool:
     """A part is a record or begins a segment; or it patches, damages or removes the segment."""
     disk = _disk_with(parts)
     read = partial(recover, _WAL, disk.names(_WAL), disk, _IDENTITY)
     log = unless(_BAD_WAL, read)
     assert log == unless(_BAD_WAL, partial(read, piece_bytes=HEADER_BYTES))
     if log is None:
-        return
+        return False
     assert len(log.entries) == log.last_index - log.base.index
     assert all(e.log_index == index for index, e in enumerate(log.entries, log.base.index + 1))
     if any(part[:1] == _HEADER_PATCH for part in parts):
-        return  # its capacity may exceed any disk
+        return True  # its capacity may exceed any disk
     limits = Limits(wal_first_segment_bytes=_CAPACITY, wal_segment_bytes=_CAPACITY)
     for term in (log.term, 7):
         opened, found = WriteAheadLog.open(
@@ -76,6 +76,7 @@ def wal(*parts: bytes) -> None:
                 assert reread == log.entries[position:][: max(len(reread), 1)]
             opened.append_hard_state(7, 0)
             opened.sync()
+    return True
 
 
 def _disk_with(parts: tuple[bytes, ...]) -> SimDisk:
@@ -122,6 +123,7 @@ def _wal_seeds():
     yield [*first, _LOSS, *second, part(RecordType.ENTRY, 3, b"d" * HEADER_BYTES)]
     yield [*first, _DAMAGE + b"\xa0\x10torn", *second]
     yield [*first, entries[2], _SEGMENT, state(RecordType.STATE, 1, 3), first[-1], entries[2]]
+    yield Refused([*first, _DAMAGE + b"\x20\x10lost"])
     yield [*first, _HEADER_PATCH + b"\x08\0\1"]
 
 
@@ -159,7 +161,7 @@ def _built(parts: list[bytes]) -> dict[Tree, list]:
         return {tree: list(txn.scan(tree)) for tree in Tree}
 
 
-def snapshot_stream(patch: bytes, *parts: bytes) -> None:
+def snapshot_stream(patch: bytes, *parts: bytes) -> bool:
     """A part is a chunk without its checksum, or `=` and an item. `patch` is for the backup file.
 
     The result does not depend on where the items are split into chunks.
@@ -177,10 +179,14 @@ def snapshot_stream(patch: bytes, *parts: bytes) -> None:
     end = b"\3" + snapshot._END.pack(len(items), sum(map(len, items)))
     trees = unless(CorruptSnapshot, _built, [*whole, end])
     assert trees == unless(CorruptSnapshot, _built, [*split, end])
-    file = patched(b"".join(backup_file.framed(_sealed([*whole, end]))), patch)
-    unless(CorruptSnapshot, list, backup_file.verified(segments(file, 200)))
+    intact = b"".join(backup_file.framed(_sealed([*whole, end])))
+    file = patched(intact, patch)
+    passed = unless(CorruptSnapshot, b"".join, backup_file.verified(segments(file, 200)))
+    assert passed is None or passed == file == intact
     with _backup_at(file[: -backup_file.DIGEST_BYTES]) as path:
-        assert unless(CorruptSnapshot, summary, path, _no_progress) or patch or trees is None
+        status = unless(CorruptSnapshot, summary, path, _no_progress)
+    assert status or file != intact or trees is None
+    return None not in (trees, passed, status)
 
 
 def _item(part: bytes) -> tuple[bytes, bytes]:
@@ -207,17 +213,16 @@ _CHAIN = names.Chain(0, 1, 1, "0" * 8)
 _CHANGES = names.Changes(_CHAIN, 1, names.Point(2, 2, 0), 1, "1" * 8)
 
 
-def backup_piece(*parts: bytes) -> None:
+def backup_piece(*parts: bytes) -> bool:
     """The parts are the name, the content, and a patch of the sealed piece."""
     encoded_name, content, patch, *_ = *parts, b"", b""
     name = encoded_name.decode("ascii", "ignore")
     chain = names.Chain.parse(name.partition("/")[0]) or _CHAIN
-    names.Origin.parse(chain, name)
-    names.Full.parse(chain, name)
+    origin, full = names.Origin.parse(chain, name), names.Full.parse(chain, name)
     piece = names.Changes.parse(chain, name) or _CHANGES
-    for decode in (contents.LogSlice.decode, contents.Manifest.decode):
-        decoded = unless(BadPiece, decode, piece, content)
-        assert decoded is None or decoded.encode() == content
+    kinds = (contents.LogSlice, contents.Manifest)
+    decoded = [unless(BadPiece, kind.decode, piece, content) for kind in kinds]
+    assert all(result.encode() == content for result in filter(None, decoded))
     assert sum(map(len, contents.decode_part(content))) <= len(content)
     for key in (None, envelope.Key.parse(b"0" * 64)):
         intact = envelope.seal(name, content, key, bytes(envelope.SALT_BYTES))
@@ -227,6 +232,7 @@ def backup_piece(*parts: bytes) -> None:
         forged = damaged[:-32] + hashlib.sha256(damaged[:-32]).digest()
         found = unless((BadPiece, WrongKey), envelope.unseal, name, forged, key)
         assert found is None or key is None or forged == intact
+    return bool(origin or full or str(piece) == name) and any(decoded) and found == content
 
 
 def _piece_seeds():
@@ -245,18 +251,18 @@ _PLAN = Plan(
 )
 
 
-def bolt_pages(*pages: bytes) -> None:
+def bolt_pages(*pages: bytes) -> bool:
     """A part is a page without its trailing zeros."""
     start, end = bolt_file.PAGE.size, bolt_file.PAGE.size + bolt_file.META.size - 8
     metas = [
         page[:end] + bolt_file.fnv(page[start:end]).to_bytes(8, "little") for page in pages[:2]
     ]
-    _import(b"".join(padded(page, bolt_writer.PAGE_BYTES) for page in (*metas, *pages[2:])))
+    return _import(b"".join(padded(page, bolt_writer.PAGE_BYTES) for page in (*metas, *pages[2:])))
 
 
-def bolt_records(*parts: bytes) -> None:
+def bolt_records(*parts: bytes) -> bool:
     """A part is the number of a bucket, and an item."""
-    _import(_bolt_file_of(parts))
+    return _import(_bolt_file_of(parts))
 
 
 def _bolt_file_of(parts: tuple[bytes, ...]) -> bytes:
@@ -267,14 +273,14 @@ def _bolt_file_of(parts: tuple[bytes, ...]) -> bytes:
     return file.getvalue()
 
 
-def _import(content: bytes) -> None:
+def _import(content: bytes) -> bool:
     """What a restore accepts has the keys that the protobuf library finds in the records."""
     backend, expected = MemoryBackend(), {}
     with _backup_at(content) as path:
-        unless(CorruptSnapshot, summary, path, _no_progress)
-        unless(CorruptSnapshot, auth_of, path)
+        status = unless(CorruptSnapshot, summary, path, _no_progress)
+        users = unless(CorruptSnapshot, auth_of, path)
         if unless(CorruptSnapshot, fill_keyspace, path, _PLAN, backend, _no_progress) is None:
-            return
+            return False
         with bolt_file.BoltFile(path) as file:
             for revision, value in file.items(b"key"):
                 kv = kv_pb2.KeyValue.FromString(value)
@@ -288,6 +294,7 @@ def _import(content: bytes) -> None:
                 )
                 expected[kv.key] = fields if value and len(revision) == 17 else None
     assert Keyspace(backend).live() == sorted(filter(None, expected.values()))
+    return status is not None and users is not None
 
 
 def _etcd_records(count: int, value: bytes) -> Iterator[bytes]:
@@ -308,7 +315,7 @@ def _etcd_records(count: int, value: bytes) -> Iterator[bytes]:
 
 
 def _record_seeds():
-    yield _etcd_records(2, b"value")
+    yield list(_etcd_records(2, b"value"))
 
 
 def _page_seeds():

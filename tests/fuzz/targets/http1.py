@@ -1,12 +1,16 @@
 """HTTP/1.1, WebSocket and the gateway's JSON, against http.client, wsproto and protobuf's JSON."""
 
 import json
+from dataclasses import replace
 from decimal import Decimal
 from http.client import HTTPResponse
 from io import BytesIO
+from itertools import cycle
+from operator import xor
 from random import Random
 from types import SimpleNamespace
 
+import h11
 from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import DecodeError
@@ -21,8 +25,9 @@ from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
 from kvstore.rpc.gateway.routes import ROUTES
 from kvstore.transport.http import HttpExchange
 from kvstore.wire.grpc.tallies import Tallies
+from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 from kvstore.wire.http1 import Http1Connection, starts_http1
-from tests.fuzz.inputs import padded, segments, unless
+from tests.fuzz.inputs import Refused, padded, segments, unless
 from tests.fuzz.messages import filled
 from tests.support.rpc.http2_pair import EchoStream
 from tests.support.storage.slices import finished
@@ -59,18 +64,25 @@ _METHODS = {
 }
 
 
-def _served(data: bytes, options: bytes) -> bytes:
-    """Drive a connection to the gateway as the listener does, and return its output."""
+def _served(data: bytes, options: bytes, handle: HttpHandler | None = None) -> tuple[bytes, list]:
+    """Drive a connection as the listener does; return its output, and the requests it found."""
     size, shutdown_at = padded(options, 2)
-    scheduler, output = ManualScheduler(), []
+    scheduler, output, found = ManualScheduler(), [], []
 
     def flush() -> None:
         output.append(connection.take())
         connection.flushed()
 
+    def serve(request: HttpRequest, respond: Respond) -> None:
+        found.append(replace(request, upgrade=None))
+        (handle or gateway)(request, respond)
+
     access, limits = SimpleNamespace(is_on=False), BodyLimits(200, 3)
+    gateway = Gateway(
+        _METHODS, access, Tallies(), scheduler, trusts_certificates=False, limits=limits
+    )
     connection = Http1Connection(
-        Gateway(_METHODS, access, Tallies(), scheduler, trusts_certificates=False, limits=limits),
+        serve,
         body_bytes_max=_BYTES_MAX,
         header_bytes_max=_BYTES_MAX,
         wake=lambda: scheduler.soon(flush),
@@ -84,18 +96,23 @@ def _served(data: bytes, options: bytes) -> bytes:
     assert connection.is_closing
     connection.lost()
     assert _INTERNAL_ERROR not in b"".join(output)
-    return b"".join(output)
+    return b"".join(output), found
 
 
-def requests(options: bytes, *parts: bytes) -> None:
+def requests(options: bytes, *parts: bytes) -> bool:
     """In each part, `LENGTH` becomes the length of the body."""
     data = b"".join(
         part.replace(b"LENGTH", b"%d" % len(part.partition(b"\r\n\r\n")[2])) for part in parts
     )
     starts_http1(data)
-    for output in (_served(data, options), HttpExchange({"/version": dict}).receive(data)):
+    (served, found), probed = _served(data, options), HttpExchange({"/version": dict}).receive(data)
+    size, shutdown_at = padded(options, 2)
+    if size and not shutdown_at and len(data) <= _BYTES_MAX:
+        assert found == _served(data, b"")[1]
+    for output in (served, probed):
         if output.removeprefix(b"HTTP/1.1 100 Continue\r\n\r\n"):
             _check_first_response(output, data.partition(b" ")[0].decode("latin-1"))
+    return b"HTTP/1.1 200" in served + probed or b"HTTP/1.1 101" in served
 
 
 def _check_first_response(output: bytes, method: str) -> None:
@@ -115,47 +132,84 @@ def _request_seeds():
     yield [b"\0\0", post(b"kv/put", b'{"key":"YQ=="}'), post(b"watch", b"{} {}")]
     yield [b"\x20\0", post(b"kv/range", b"2\r\n{}\r\n0\r\n\r\n", chunked)]
     yield [b"\0\0", post(b"kv/txn", b'{"success":[{},{}]}'.ljust(_BYTES_MAX))]
-    yield [b"\0\0", post(b"kv/txn", b'{"success":[{},{},{},{}]}')]
-    yield [b"\0\0", post(b"kv/put", b'{"key":"%b"}' % (b"A" * 300))]
+    yield Refused([b"\0\0", post(b"kv/txn", b'{"success":[{},{},{},{}]}')])
+    yield Refused([b"\0\0", post(b"kv/put", b'{"key":"%b"}' % (b"A" * 300))])
     yield [b"\0\0", b"GET /version?a HTTP/1.0\r\n\r\n"]
-    yield [b"\0\0", b"HEAD /v3beta/watch HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n0\r\n\r\n" % chunked]
+    yield Refused(
+        [b"\0\0", b"HEAD /v3beta/watch HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n0\r\n\r\n" % chunked]
+    )
     yield [b"\0\0", _HANDSHAKE.replace(b"watch", b"kv/put"), _frame(b"\x81{}")]
 
 
-def websocket(options: bytes, *parts: bytes) -> None:
+def websocket(options: bytes, *parts: bytes) -> bool:
     """A part is a frame without its length and mask."""
-    output = _served(_HANDSHAKE + b"".join(map(_frame, parts)), options)
+    output, _ = _served(_HANDSHAKE + b"".join(map(_frame, parts)), options)
     client = FrameProtocol(client=True, extensions=[])
     client.receive_bytes(output.partition(b"\r\n\r\n")[2])
     for frame in client.received_frames():
         if frame.opcode is Opcode.TEXT:
             json.loads(frame.payload)
+    return b'{"result":{}}' in output
 
 
 def _frame(part: bytes) -> bytes:
     size = len(part[1:])
     length = bytes([0x80 | size]) if size < 126 else b"\xfe" + size.to_bytes(2)
-    return part[:1] + length + bytes(4) + part[1:]
+    return part[:1] + length + b"mask" + bytes(map(xor, part[1:], cycle(b"mask")))
 
 
 def _frame_seeds():
     message = (b'\x01{"create_request":', b"\x89ping", b'\x80{"key":"YQ=="}}')
-    yield [b"\0\0", *message, b"\x82{}", b"\x88\x03\xe8bye"]
-    yield [b"\x70\2", *message, b"\x81{}".ljust(_BYTES_MAX)]
+    yield [b"\4\0", *message, b"\x82{}", b"\x88\x03\xe8bye"]
+    yield [b"\x70\x09", *message, b"\x81{}".ljust(_BYTES_MAX)]
 
 
-def json_request(path: bytes, *parts: bytes) -> None:
+def payloads(options: bytes, *parts: bytes) -> bool:
+    """The handler gets each payload that h11 or wsproto has sent, as a body and as a message.
+
+    A part is the size of the chunks and fragments, or 0, and a payload.
+    """
+    expected = [part[1:][:_BYTES_MAX] for part in parts]
+    bodies, frames, messages = b"", b"", []
+    for part, payload in zip(parts, expected, strict=True):
+        http, framer = h11.Connection(h11.CLIENT), FrameProtocol(client=True, extensions=[])
+        pieces = segments(payload, *padded(part, 1))
+        length = ("content-length", str(len(payload)))
+        headers = [("host", "a"), ("transfer-encoding", "chunked") if len(pieces) > 1 else length]
+        head = h11.Request(method="POST", target="/", headers=headers)
+        bodies += b"".join(map(http.send, (head, *map(h11.Data, pieces), h11.EndOfMessage())))
+        frames += b"".join(framer.send_data(piece, False) for piece in pieces[:-1])
+        frames += framer.send_data(b"".join(pieces[-1:]))
+
+    def handle(request: HttpRequest, respond: Respond) -> None:
+        if request.upgrade is None:
+            respond(HttpResponse(status=200))
+        else:
+            ignored = dict.fromkeys(("drained", "closed"), lambda: None)
+            request.upgrade({}, SimpleNamespace(message_received=messages.append, **ignored))
+
+    _, found = _served(bodies + _HANDSHAKE + frames, options[:1], handle)
+    assert [request.body for request in found[:-1]] == messages == expected
+    return True
+
+
+def _payload_seeds():
+    yield [b"\x21", b"\0whole", b"\0", b"\4" + b"0\r\n\r\nGET"]
+
+
+def json_request(path: bytes, *parts: bytes) -> bool:
     """Both parsers find the same message, and ours accepts what the library writes."""
     route = ROUTES.get(path.decode("latin-1"), ROUTES["/v3/kv/txn"])
     text = b"".join(parts).decode(errors="ignore")
     ours, expected, again = route.request(), route.request(), route.request()
     if (end := unless(ValueError, finished, read_message(text, 0, ours))) is None:
-        return
+        return False
     finished(read_message(json.dumps(dict_of(ours)), 0, again))
     assert again == ours
     content = _as_in_go(json.loads(text[:end], parse_float=_Number), expected.DESCRIPTOR)
     if unless(json_format.ParseError, json_format.ParseDict, content, expected, True) is not None:
         assert ours == expected
+    return True
 
 
 class _Number(str):
@@ -185,17 +239,23 @@ def _json_seeds():
     for path, route in ROUTES.items():
         if len(route.request.DESCRIPTOR.fields) > 1:
             yield [path.encode(), json_of(filled(route.request(), Random(path), 2)).encode()]
-    yield [b"/v3/kv/range", b"{", b'"key":"-_8\\n",', b'"limit":1.5e3,', b'"sortOrder":1,"a":null}']
-    for member in (b'"version":"1",', b'"lease":null,', b'"a":NaN,'):
-        yield [b"/v3/kv/txn", b'{"compare":[{', member, b'"value":"YQ"', b"}]}"]
-    yield [b"/v3/kv/txn", b'{"success":[{"requestTxn":' * 45, b"{}", b"}]}" * 45]
+    yield [
+        b"/v3/kv/range",
+        b"{",
+        b'"key":"-_8A\\n",',
+        b'"limit":1.5e3,',
+        b'"sortOrder":1,"a":null}',
+    ]
+    for member in (b'"version":"1",', b'"value":null,', b'"a":NaN,'):
+        yield Refused([b"/v3/kv/txn", b'{"compare":[{', member, b'"value":"YQ"', b"}]}"])
+    yield Refused([b"/v3/kv/txn", b'{"success":[{"requestTxn":' * 45, b"{}", b"}]}" * 45])
 
 
-def json_response(path: bytes, *parts: bytes) -> None:
+def json_response(path: bytes, *parts: bytes) -> bool:
     """The parts are a message in protobuf, which is converted whole and in slices."""
     route = ROUTES.get(path.decode("latin-1"), ROUTES["/v3/kv/range"])
     if (message := unless(DecodeError, route.reply.FromString, b"".join(parts))) is None:
-        return
+        return False
     message.DiscardUnknownFields()
     expected, raw = dict_of(message), message.SerializeToString()
     assert json.loads(json_of(message)) == expected
@@ -210,6 +270,7 @@ def json_response(path: bytes, *parts: bytes) -> None:
     scheduler.settle()
     assert not errors
     assert json.loads(b"".join(written)) == expected
+    return True
 
 
 def _response_seeds():
@@ -228,6 +289,7 @@ def _response_seeds():
 CHECKS = {
     requests: _request_seeds,
     websocket: _frame_seeds,
+    payloads: _payload_seeds,
     json_request: _json_seeds,
     json_response: _response_seeds,
 }

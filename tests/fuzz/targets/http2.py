@@ -81,7 +81,7 @@ def _by_stream(output: bytes) -> dict[int, list]:
     return streams
 
 
-def server(options: bytes, *parts: bytes) -> None:
+def server(options: bytes, *parts: bytes) -> bool:
     """Both paths make the same calls and responses, however the input is segmented."""
     data, outcomes = frames.PREFACE + _framed(parts), []
     frames.is_only_handshake(data)
@@ -98,9 +98,10 @@ def server(options: bytes, *parts: bytes) -> None:
         output = _by_stream(connection.sender.take())
         outcomes.append((calls, streams, service.http_requests, output))
     assert outcomes[0] == outcomes[1], outcomes
+    return not connection.is_closing and 1 in output
 
 
-def strained_server(options: bytes, *parts: bytes) -> None:
+def strained_server(options: bytes, *parts: bytes) -> bool:
     """Limits hold and all is released, with late responses, timeouts and a shutdown."""
     size, shutdown_at, responds_every = padded(options, 3)
     service, output = EchoService(), b""
@@ -117,8 +118,10 @@ def strained_server(options: bytes, *parts: bytes) -> None:
         connection.tick(now)
         output += connection.sender.take()
     _by_stream(output)
+    is_accepted = connection._ids.last > 0 and not connection.is_closing
     connection.lost()
     assert connection.sender.queued_bytes == connection._requests.held_bytes == 0
+    return is_accepted
 
 
 def _part(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
@@ -166,7 +169,7 @@ def _request_seeds():
         ]
 
 
-def client(options: bytes, *parts: bytes) -> None:
+def client(options: bytes, *parts: bytes) -> bool:
     """The client's calls end in the same way, however the responses are segmented."""
     outcomes = []
     for size in (0, *padded(options, 1)):
@@ -185,6 +188,7 @@ def client(options: bytes, *parts: bytes) -> None:
             end = _by_stream(connection.data_to_send())
         outcomes.append((end, [(call.messages, call.end) for call in calls]))
     assert outcomes[0] == outcomes[1], outcomes
+    return calls[1].end is not None and len(calls[1].messages) > 0
 
 
 def _response_seeds():
@@ -199,7 +203,7 @@ def _response_seeds():
     ]
 
 
-def header_blocks(*blocks: bytes) -> None:
+def header_blocks(*blocks: bytes) -> bool:
     """The fields are those that hpack finds, and the caches do not change a request's head."""
     plain, cached = HeaderBlocks(_UNLIMITED), HeaderBlocks(_UNLIMITED)
     library = hpack.Decoder(_UNLIMITED.header_list_bytes_max)
@@ -212,11 +216,12 @@ def header_blocks(*blocks: bytes) -> None:
             fields, is_limited = None, str(failure.__cause__) == "integer too long"
         if fields is None:
             assert expected is None or is_limited
-            return
+            return False
         assert fields == [field_of(bytes(name), bytes(value)) for name, value in expected]
         head = unless(MalformedRequest, request_head, fields)
         found = unless(MalformedRequest, cached.head, block)
         assert (found and _described(*found)) == (head and _described(head, ""))
+    return head is not None
 
 
 def _described(head: RequestHead, timeout: str) -> tuple:
@@ -231,7 +236,7 @@ def _block_seeds():
         yield [encoder.encode(_HEADS[number], uses_huffman) for number in (1, 1, 3, 1)]
 
 
-def grpc_messages(options: bytes, *parts: bytes) -> None:
+def grpc_messages(options: bytes, *parts: bytes) -> bool:
     """A part is a flag and a message. With the flag 2, it is compressed here, as two members."""
     body, expected = b"", []
     for part in parts:
@@ -251,6 +256,7 @@ def grpc_messages(options: bytes, *parts: bytes) -> None:
         assert refused[0] not in {0, 2} or len(refused) > _MESSAGE_BYTES_MAX // 4
     assert found == expected
     assert all(len(content) <= _MESSAGE_BYTES_MAX for content in found)
+    return len(found) == len(parts)
 
 
 def _message_seeds():

@@ -16,7 +16,7 @@ from kvstore.backend import lmdb_page
 from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.backend.schema import KEYS
 from kvstore.mvcc.fast import batch
-from tests.fuzz.inputs import padded, unless
+from tests.fuzz.inputs import padded
 from tests.fuzz.targets import RESOURCES
 from tests.property import kernel_fuzz
 from tests.support.rpc import kernel
@@ -81,6 +81,16 @@ class _Sample:
         self.writer = keyspace.store.begin(self.txn)
         generator.write(self.writer, 10)
 
+    def locate(self, patch: bytes) -> tuple[int, int]:
+        """Return the page and the offset at which a patch writes."""
+        page_index, node_index, place, offset = padded(patch, 4)
+        number = list(self.pages)[page_index % len(self.pages)]
+        page = self.pages[number]
+        slot = lmdb_page.HEADER_BYTES + 2 * (node_index % lmdb_page.node_count(page))
+        node = int.from_bytes(page[slot : slot + 2], "little")
+        value = node + 8 + int.from_bytes(page[node + 6 : node + 8], "little")
+        return number, (0, slot, node, value)[place % 4] + offset
+
     def store(self, number: int, page: bytes) -> None:
         image, sums, size = self.file
         image[number * size : (number + 1) * size] = page
@@ -93,43 +103,43 @@ def _sample() -> _Sample:
     return _Sample()
 
 
-def malformed_pages(choices: bytes, *patches: bytes) -> None:
+def malformed_pages(choices: bytes, *patches: bytes) -> bool:
     """A patch is a page, a node, a place of that node, an offset from there, and what to write."""
     sample, changed = _sample(), {}
     for patch in patches:
-        page_index, node_index, place, offset = padded(patch, 4)
-        number = list(sample.pages)[page_index % len(sample.pages)]
-        page = sample.pages[number]
-        slot = lmdb_page.HEADER_BYTES + 2 * (node_index % lmdb_page.node_count(page))
-        node = int.from_bytes(page[slot : slot + 2], "little")
-        value = node + 8 + int.from_bytes(page[node + 6 : node + 8], "little")
-        start, data = (0, slot, node, value)[place % 4] + offset, patch[4:]
-        page = changed.get(number, page)
+        (number, start), data = sample.locate(patch), patch[4:]
+        page = changed.get(number, sample.pages[number])
         changed[number] = (page[:start] + data + page[start + len(data) :])[: len(page)]
         sample.store(number, changed[number])
     try:
         _call_kernel(sample, _Choices(choices))
+    except kernel.built_kernel().PageError as error:
+        image, _, size = sample.file
+        return error.args[1] >= len(image) // size  # one scan asks for such a page on purpose
     finally:
         for number in changed:
             sample.store(number, sample.pages[number])
+    return True
 
 
 def _call_kernel(sample: _Sample, random: Random) -> None:
     native, revision = kernel.built_kernel(), sample.keyspace.store.revision
     scans = kernel_fuzz.raw_scans(native, sample.file, sample.trees, revision, random)
     if (steps := random.choice([None, *scans])) is None:
-        unless(native.PageError, native.verify_replaced, sample.file, *sample.commit)
+        native.verify_replaced(sample.file, *sample.commit)
     else:
-        assert not unless(native.PageError, list, islice(steps, _STEPS_MAX, _STEPS_MAX + 1))
+        assert not list(islice(steps, _STEPS_MAX, _STEPS_MAX + 1))
 
 
 def _patch_seeds():
+    """Each writes what is already there, so that the pages are intact."""
     for index in range(48):
-        choices = Random(index).randbytes(20)
-        yield [choices, bytes([index, 1, index % 4, (12, 0, 0, 8)[index % 4], 20])]
+        place = bytes([index, 1, index % 4, (12, 0, 0, 8)[index % 4]])
+        number, start = _sample().locate(place)
+        yield [Random(index).randbytes(20), place + _sample().pages[number][start : start + 2]]
 
 
-def intact_pages(*parts: bytes) -> None:
+def intact_pages(*parts: bytes) -> bool:
     """The parts choose a scan."""
     sample, native = _sample(), kernel.built_kernel()
     random = sample.generator.random = _Choices(b"".join(parts))
@@ -141,6 +151,7 @@ def intact_pages(*parts: bytes) -> None:
         kernel.use(sample.keyspace.backend, variant)
         results.append(scan(reader))
     assert results[0] == results[1] == results[2], scan
+    return True
 
 
 def _scan_seeds():
@@ -148,7 +159,7 @@ def _scan_seeds():
         yield [bytes([seed % 2, number]), Random(seed).randbytes(40 * (number + 1))]
 
 
-def encoded_put(numbers: bytes, *parts: bytes) -> None:
+def encoded_put(numbers: bytes, *parts: bytes) -> bool:
     native, key, value = kernel.built_kernel(), b"k" + b"".join(parts[:1]), b"".join(parts[1:])
     *counters, lease, sub, bytes_max = _PUT.unpack(padded(numbers, _PUT.size))
     old_main, old_sub, create, main, version = (max(counter, 1) for counter in counters)
@@ -158,6 +169,7 @@ def encoded_put(numbers: bytes, *parts: bytes) -> None:
     head = (key, record, main, sub, create, version, lease, bytes_max)
     assert native.encode_head(*head) == batch._encode_head(*head)
     assert native.checksums(sub, value) == (google_crc32c.extend(sub, value),) * 2
+    return True
 
 
 def _put_seeds():

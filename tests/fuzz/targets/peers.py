@@ -72,7 +72,7 @@ def _session(member: int, dialed: int | None, version: int = HISTORIES) -> PeerS
     )
 
 
-def link(options: bytes, *parts: bytes) -> None:
+def link(options: bytes, *parts: bytes) -> bool:
     """A part is a frame without its length and checksum. No message precedes the handshake."""
     has_dialed, size = padded(options, 2)
     data = b"".join(pack("<II", len(part[2:]), google_crc32c.value(part)) + part for part in parts)
@@ -90,6 +90,7 @@ def link(options: bytes, *parts: bytes) -> None:
         assert HelloReceived not in kinds[1:]
         outcomes.append((events, receiver.data_to_send()))
     assert outcomes[0] == outcomes[1]
+    return Message in kinds or session.RepairRequested in map(type, events)
 
 
 def _link_seeds():
@@ -102,12 +103,13 @@ def _link_seeds():
     yield [b"\0\7", b"\xff\0\x09{}", b"\xff\0" + session.DESCRIBE_REQUEST]
 
 
-def raft_message(*parts: bytes) -> None:
+def raft_message(*parts: bytes) -> bool:
     data = b"".join(parts)
     if (message := unless(ProtocolError, messages.decode, data)) is not None:
         messages.may_overtake(data)
         encoded = messages.encode(message)
         assert (len(encoded), messages.decode(encoded)) == (len(data), message)
+    return message is not None
 
 
 def _raft_seeds():
@@ -118,7 +120,7 @@ def _raft_seeds():
         yield [messages.encode(message)]
 
 
-def forwarded(head: bytes, *operations: bytes) -> None:
+def forwarded(head: bytes, *operations: bytes) -> bool:
     """The first part ends before the length of the batch."""
     body = b"".join(operations)
     data = head + pack("<I", len(body)) + body
@@ -126,6 +128,7 @@ def forwarded(head: bytes, *operations: bytes) -> None:
         (batch,) = command.decode_entry(command.encode_entry([encoded]))
         (again,) = command.decode_entry(command.encode_entry([command.encode_batch(*batch)]))
         assert (again.id, again.operations) == (batch.id, batch.operations)
+    return encoded is not None
 
 
 def _forwarded_seeds():
@@ -140,12 +143,15 @@ def _forwarded_seeds():
     yield [forwarding.space_message(forwarding.SpaceReport(1, 1))[:-4]]
 
 
-def control_message(*parts: bytes) -> None:
+def control_message(*parts: bytes) -> bool:
+    accepted = []
     for kind in (Request, Response, Chunk, ClusterDescription, History):
         if (message := unless(ProtocolError, kind.decode, b"".join(parts))) is not None:
             assert kind.decode(message.encode()) == message
+            accepted.append(kind)
             if kind is History:
                 assert fork_of(message, _HISTORY) == fork_of(_HISTORY, message)
+    return len(accepted) > 1  # nearly anything is a chunk
 
 
 def _control_seeds():
@@ -155,21 +161,25 @@ def _control_seeds():
         yield [message.encode()]
 
 
-def running_member(*parts: bytes) -> None:
+def running_member(*parts: bytes) -> bool:
     """A part is a channel and a message, which must not stop a leader.
 
     Raft's messages and forwarded writes are left out, because members trust their content.
     """
     lab = MemberLab(1)
-    node = lab.leader().node
+    node, refusals = lab.leader().node, 0
     for part in parts:
         (channel,), message = padded(part, 1), part[1:]
-        if channel == Channel.CONTROL:
-            unless(ProtocolError, node.repairs.serve, message, True, lambda _: None)
-        elif channel not in {Channel.RAFT, Channel.FORWARD}:
-            unless(ProtocolError, node.member.receive, _PEER, channel, message)
+        try:
+            if channel == Channel.CONTROL:
+                node.repairs.serve(message, True, lambda _: None)
+            elif channel not in {Channel.RAFT, Channel.FORWARD}:
+                node.member.receive(_PEER, channel, message)
+        except ProtocolError:
+            refusals += 1
     lab.elapse(0.05)
     assert node.member.failure is None
+    return refusals == 0
 
 
 def _member_seeds():

@@ -19,7 +19,7 @@ from kvstore.wire import protobuf, request_id
 from kvstore.wire.pb import kv_pb2
 from kvstore.wire.pb.rpc_pb2 import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
 from kvstore.wire.protobuf import encode_varint, message_field
-from tests.fuzz.inputs import padded, unless
+from tests.fuzz.inputs import Refused, padded, unless
 from tests.fuzz.messages import filled
 from tests.support.storage.slices import finished
 
@@ -37,10 +37,10 @@ _OPS_MAX = 128
 _OPERANDS = ("version", "create_revision", "mod_revision", "value", "lease")
 
 
-def single_key(*parts: bytes) -> None:
+def single_key(*parts: bytes) -> bool:
     """The parts are a batch of puts, or of ranges."""
     batch = request_id.without_ids(list(parts))
-    if are_simple_puts(batch):
+    if is_fast := are_simple_puts(batch):
         for raw, (key, value) in zip(batch, split_simple_puts(batch), strict=True):
             assert PutRequest.FromString(raw) == PutRequest(key=key, value=value)
             kv_checks.check_put(PutRequest.FromString(raw))
@@ -48,6 +48,7 @@ def single_key(*parts: bytes) -> None:
         if (keys := find(batch)) is not None:
             expected = [RangeRequest(key=key, serializable=is_serializable) for key in keys]
             assert list(map(kv_checks.parse_range, batch)) == expected
+            is_fast = True
     for raw in batch:
         named = keys_of("/etcdserverpb.KV/Put", raw)
         if (plan := fast.checked_put_plan(raw)) is not None:
@@ -55,6 +56,7 @@ def single_key(*parts: bytes) -> None:
             kv_checks.check_put(put)
             assert list(map(_operation, plan.steps)) == [RequestOp(request_put=put)]
             assert named == (put.key, b"")
+    return is_fast or plan is not None
 
 
 def _single_key_seeds():
@@ -69,7 +71,7 @@ def _single_key_seeds():
     yield [padded(request_id.TAG, request_id.ID_BYTES) + b"\x0a\x01k"]
 
 
-def transaction(*parts: bytes) -> None:
+def transaction(*parts: bytes) -> bool:
     """A part is two field numbers that wrap it (or 0), a number of copies, and the content."""
     raw = b""
     for part in parts:
@@ -92,6 +94,7 @@ def transaction(*parts: bytes) -> None:
         assert plan.is_serializable == kv_checks.is_serializable(expected)
         assert fast.cost_of_plan(plan) == finished(kv_checks.txn_cost(expected))
     deep = unless((DecodeError, TooManyOperations), decode_deep_txn, raw)
+    assert deep is not None or plan is None
     if deep is not None and expected is not None:
         deep.DiscardUnknownFields()
         expected.DiscardUnknownFields()
@@ -99,6 +102,7 @@ def transaction(*parts: bytes) -> None:
     if (mapped := mapped_txns([raw])) is not None and expected is not None:
         assert without_map(*mapped) == raw
         assert (len(expected.compare), len(expected.success)) == (1, 1)
+    return plan is not None
 
 
 def _operation(step: Step) -> RequestOp:
@@ -116,30 +120,32 @@ def _transaction_seeds():
         operand = {name: b"v" if name == "value" else 2**62}
         compare = Compare(key=b"k", target=target, result=target % 4, **operand)
         yield [b"\1\0\1" + compare.SerializeToString(), b"\2\2\1" + key + value, b"\3\1\1" + key]
-    yield [b"\2\3\1" + key + b"\x18\x01", b"\3\1\x11" + key + b"\x38\x01"]
+    yield [b"\2\3\1" + key + b"\x18\x01", b"\3\1\1" + key + b"\x38\x01"]
     for seed in range(4):
-        yield [b"\2\4\1" + filled(TxnRequest(), Random(seed)).SerializeToString()]
+        yield Refused([b"\2\4\1" + filled(TxnRequest(), Random(seed)).SerializeToString()])
+    yield Refused([b"\3\1\x11" + key])
 
 
-def any_message(*parts: bytes) -> None:
+def any_message(*parts: bytes) -> bool:
     raw = b"".join(parts)
     ours = unless(protobuf.MalformedProtobuf, protobuf.fields, raw)
     if (message := unless(DecodeError, Empty.FromString, raw)) is None:
-        return  # ours also accepts padded tags and lengths, as Go does
+        return False  # ours also accepts padded tags and lengths, as Go does
     expected = [(f.field_number, f.wire_type, f.data) for f in UnknownFieldSet(message)]
     if any(wire_type == 3 or not number for number, wire_type, _ in expected):
         assert ours is None  # a group, or a number that the library checks only in known types
-        return
+        return False
     assert expected == [
         (number, wire_type, int.from_bytes(value, "little") if wire_type in {1, 5} else value)
         for number, wire_type, value in ours
     ]
+    return True
 
 
-def stored_key_value(*parts: bytes) -> None:
+def stored_key_value(*parts: bytes) -> bool:
     kv = unless(DecodeError, kv_pb2.KeyValue.FromString, b"".join(parts))
     if kv is None or not kv.key or min(kv.create_revision, kv.mod_revision, kv.version) <= 0:
-        return
+        return False
     kv.DiscardUnknownFields()
     revisions, rest = (kv.create_revision, kv.mod_revision), (kv.version, kv.value, kv.lease)
     stored = key_value.encode_key_value(kv.key, *map(encode_varint, revisions), *rest)
@@ -150,6 +156,7 @@ def stored_key_value(*parts: bytes) -> None:
     assert key_value.create_revision_of(stored) == kv.create_revision
     kv.value = b""
     assert key_value.without_value(stored) == kv.SerializeToString()
+    return True
 
 
 def _key_value_seeds():
