@@ -19,9 +19,9 @@ from kvstore.backend.schema import Tree
 from kvstore.base.errors import CapExceeded, TooManyCaps
 from kvstore.base.key_range import KeyRange, prefix_end
 from kvstore.base.limits import MIB
-from kvstore.mvcc.key_value import decode_key_value, key_of
+from kvstore.mvcc.key_value import key_of
 from kvstore.mvcc.layout import HEAD_BYTES, get_head, scan_heads
-from kvstore.mvcc.long_values import key_value_of
+from kvstore.mvcc.long_values import size_of
 
 # These limits decide outcomes, so only a new cluster version can change them.
 PREFIXES_MAX: Final = 1024
@@ -126,7 +126,7 @@ class PrefixCaps:
         keys = size_bytes = 0
         last = b""
         for head in _heads(txn, cap.part_of(KeyRange(cap.cursor, end))):
-            size = _size_of(txn, head)
+            size = size_of(txn, head)
             if size:
                 cursor = _cursor_at(head)
                 if (keys >= STEP_KEYS or size_bytes >= _STEP_BYTES) and cursor > last:
@@ -151,7 +151,7 @@ class PrefixCaps:
             size = len(put.key) + len(put.value)
             for cap in self.over(put.key):
                 if put.ignore_value:
-                    size = _size_of(txn, get_head(txn, put.key))
+                    size = size_of(txn, get_head(txn, put.key))
                 sizes_by_cap.setdefault(cap, {})[put.key] = size
             if meter.is_full(1, size):
                 yield
@@ -162,7 +162,7 @@ class PrefixCaps:
         """Account for a key that is about to get this size; 0 if it is deleted."""
         caps = [cap for cap in self.over(key) if cap.cursor is None or key < cap.cursor]
         if caps:
-            old_size = _size_of(txn, get_head(txn, key))
+            old_size = size_of(txn, get_head(txn, key))
             meter.add(1, old_size)
             for cap in caps:
                 self._add(cap, int(size > 0) - int(old_size > 0), size - old_size)
@@ -176,7 +176,7 @@ class PrefixCaps:
             for head in _heads(txn, cap.part_of(keys)):
                 if cap.cursor is not None and key_of(head, HEAD_BYTES) >= cap.cursor:
                     break
-                size = _size_of(txn, head)
+                size = size_of(txn, head)
                 self._add(cap, -int(size > 0), -size)
                 if meter.is_full(1, size):
                     yield
@@ -205,7 +205,7 @@ def _check_growth(
     start = b""  # ranges may overlap, and no key may be subtracted twice
     for freed in sorted(deletes + [KeyRange.single(key) for key in sizes], key=_start_of):
         for head in _heads(txn, cap.part_of(KeyRange(max(start, freed.start), freed.end))):
-            size = _size_of(txn, head)
+            size = size_of(txn, head)
             keys, size_bytes = keys - int(size > 0), size_bytes - size
             if not cap.excess(keys, size_bytes):
                 return
@@ -223,15 +223,6 @@ def _heads(txn: Reader, keys: KeyRange) -> Iterator[bytes]:
     if not keys.is_empty:
         for heads in scan_heads(txn, keys.start, keys.end):
             yield from heads
-
-
-def _size_of(txn: Reader, head: bytes | None) -> int:
-    """Return the size of the key with this head; 0 if it is not live."""
-    stored = key_value_of(txn, head)
-    if stored is None:
-        return 0
-    version = decode_key_value(stored)
-    return len(version.key) + len(version.value)
 
 
 def _cursor_at(head: bytes) -> bytes:

@@ -6,7 +6,7 @@ Events are delivered exactly once and in revision order, and those of one revisi
 from collections import deque
 from dataclasses import dataclass, replace
 
-from kvstore.base.errors import Code, Compacted, InvalidAuthToken, PermissionDenied
+from kvstore.base.errors import CapExceeded, Code, Compacted, InvalidAuthToken, PermissionDenied
 from kvstore.base.etcd_ids import is_restored_in_place
 from kvstore.client import decoding, namespacing
 from kvstore.client.endpoints import Reconnection
@@ -37,6 +37,7 @@ class WatchProgress:
         self.reconnection = reconnection
         self.next_revision = options.start_revision
         self.is_created = False
+        self._was_created = False
         self.is_member_behind = False
         """Whether the stream began below a revision that was seen: see `check_revision`."""
         self._cluster_id = 0
@@ -109,7 +110,9 @@ class WatchProgress:
         Raises:
             Compacted: the revisions that the watch needs have been compacted.
             ClusterReplaced: the cluster was restored, or has changed although it is pinned.
-            AttemptFailed: the token is stale. Report it to `reconnection` as a stream failure.
+            AttemptFailed: the token is stale, or a cap keeps the watch from resuming. Report it to
+                `reconnection` as a stream failure.
+            CapExceeded: the user may have no more watchers.
             WatchCanceled: the server canceled the watch.
         """
         if response.canceled:
@@ -123,6 +126,10 @@ class WatchProgress:
             )
             if is_stale and self.reconnection.may_renew_token:
                 raise AttemptFailed(Code.UNAUTHENTICATED, InvalidAuthToken.message)
+            if text.startswith(CapExceeded.message):
+                # The watchers of a broken connection count until its member notices.
+                retry = AttemptFailed(Code.UNAVAILABLE, response.cancel_reason)
+                raise retry if self._was_created else CapExceeded(text)
             raise WatchCanceled(response.cancel_reason or "etcdserver: watch canceled")
         header = response.header
         if header.cluster_id not in {self._cluster_id, 0}:  # etcd's proxy may leave it out
@@ -137,7 +144,7 @@ class WatchProgress:
 
     def _advance(self, response: rpc_pb2.WatchResponse) -> WatchBatch | None:
         if response.created:
-            self.is_created = True
+            self.is_created = self._was_created = True
             self.is_member_behind = response.header.revision < self._seen_revision
             # Pin "from now on" to a revision. A later stream must resume there, or the changes
             # between the two streams would be lost.

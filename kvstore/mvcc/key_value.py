@@ -93,6 +93,18 @@ def key_bytes_of(data: bytes, start: int) -> int:
     return decode_varint(data, start + 1)[0]
 
 
+def data_bytes_of(data: bytes, start: int) -> int:
+    """Return the length of the key plus that of the value. `data` may end within the value."""
+    size, position = decode_varint(data, start + 1)
+    position += size
+    while position < len(data):
+        tag = data[position]
+        number, position = decode_varint(data, position + 1)
+        if tag == _VALUE:
+            return size + number
+    return size
+
+
 def key_field_of(data: bytes) -> bytes:
     """Return only the encoded key field, which is what etcd stores and hashes for a deletion."""
     size, position = decode_varint(data, 1)

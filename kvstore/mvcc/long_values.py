@@ -19,7 +19,7 @@ from kvstore.backend.schema import KEYS, REVISIONS, Tree
 from kvstore.backend.slices import record_slices
 from kvstore.base.errors import CorruptKeyspace
 from kvstore.mvcc import meta
-from kvstore.mvcc.key_value import without_value
+from kvstore.mvcc.key_value import data_bytes_of, without_value
 from kvstore.mvcc.layout import (
     ABRIDGED,
     CHUNK_BYTES,
@@ -28,6 +28,7 @@ from kvstore.mvcc.layout import (
     LIVE,
     TOMBSTONE,
     get_head,
+    place_in,
 )
 
 HEAD_BYTES_MAX: Final = 512
@@ -96,6 +97,23 @@ def key_value_of(txn: Reader, head: bytes | None) -> bytes | None:
     if head[0] == LIVE:
         return head[HEAD_BYTES:]
     return key_value_at(txn, head[1:HISTORY_BYTES])
+
+
+def size_of(txn: Reader, head: bytes | None) -> int:
+    """Return the length of a key plus that of its value, which is not copied; 0 if it is not live.
+
+    Raises:
+        CorruptKeyspace: the record of its revision is missing.
+    """
+    if head is None or head[0] == TOMBSTONE:
+        return 0
+    if head[0] == LIVE:
+        return data_bytes_of(head, HEAD_BYTES)
+    # A record's header is shorter than a head's, by more than the tag and length of a value.
+    start = next(txn.get_slices(REVISIONS, [place_in(head)], value_bytes_max=len(head)))[0]
+    if start is None:
+        raise CorruptKeyspace(f"version {place_in(head).hex()} is missing, though a key has it")
+    return data_bytes_of(start, HISTORY_BYTES)
 
 
 def whole_head(txn: Reader, key: bytes) -> bytes | None:

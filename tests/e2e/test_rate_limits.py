@@ -132,8 +132,10 @@ def test_the_life_of_caps(tmp_path):
     with ClusterProcess(KVSTORED, 1, flags=flags) as cluster:
         (member,) = cluster.members
         with Client(member.endpoint) as client:
-            client.put("k1", "value")
+            client.put("k1", bytes(50_000))
             client.cap_prefix("k", keys=1)
+            assert client.cap_list()[0].size_bytes == 50_002
+            client.put("k1", "value")
             url = f"http://{member.endpoint}/v3/kv/put"
             with pytest.raises(urllib.error.HTTPError) as refusal:
                 urllib.request.urlopen(url, b'{"key": "aw=="}', timeout=60)
@@ -150,6 +152,7 @@ def test_the_life_of_caps(tmp_path):
         assert as_root(member, "limit", "list") == listed
         as_root(member, "snapshot", "save", str(backup))
         assert as_root(member, "limit", "uncap", "--prefix", "k") == 'prefix "k": no cap\n'
+        as_root(member, "limit", "uncap", "--prefix", "k", code=1)
 
     with restored_kvstore(backup) as restored, Client(restored.endpoints, **NOISY) as noisy:
         with pytest.raises(CapExceeded, match="7 bytes"):

@@ -74,7 +74,7 @@ def remove(context: click.Context, name: str) -> None:
 @limit.command(
     help="Replace the cap of a user or a prefix. Requests that would exceed it fail",
     epilog="limit cap crawler --leases 100 --watchers 1000\n"
-    "limit cap --prefix /crawler/ --keys 50000 --bytes 100MB",
+    "limit cap /crawler/ --prefix --keys 50000 --bytes 100MB",
 )
 @click.argument("name", metavar="USER|PREFIX")
 @click.option("--prefix", is_flag=True, help="Cap a prefix, whoever writes to it")
@@ -95,12 +95,16 @@ def cap(context: click.Context, /, name: str, *, prefix: bool, **options: int | 
     if not maxima or not allowed.issuperset(maxima):
         needs = "--leases or --watchers for a user, and --keys or --bytes with --prefix"
         raise Stop(Exit.BAD_ARGS, f"limit cap takes {needs}")
+    if prefix and not name:
+        click.echo("Warning: the empty prefix caps all keys of the cluster", err=True)
+    if prefix and name.endswith("*"):
+        click.echo("Warning: the * is part of this prefix, and no wildcard", err=True)
     _replace_cap(context, os.fsencode(name) if prefix else name, maxima)
 
 
 @limit.command(
     help="Remove the cap of a user or a prefix",
-    epilog="limit uncap crawler\nlimit uncap --prefix /crawler/",
+    epilog="limit uncap crawler\nlimit uncap /crawler/ --prefix",
 )
 @click.argument("name", metavar="USER|PREFIX")
 @click.option("--prefix", is_flag=True, help="Remove the cap of a prefix")
@@ -113,6 +117,10 @@ def _replace_cap(context: click.Context, subject: str | bytes, maxima: dict[str,
     """`subject` is a user's name, or the bytes of a prefix."""
     session = get_session(context)
     with needing_extension("has no caps"), session.admin() as client:
+        before = [_cap_line(held) for held in client.cap_list() if _subject_of(held) == subject]
+        if not before and not maxima:
+            hint = "see `kvstorectl limit list`, and name a prefix with --prefix"
+            raise Stop(Exit.ERROR, f"{_shown(subject)} has no cap: {hint}")
         if isinstance(subject, bytes):
             client.cap_prefix(subject, **maxima)
         else:
@@ -121,6 +129,8 @@ def _replace_cap(context: click.Context, subject: str | bytes, maxima: dict[str,
         if maxima and isinstance(subject, str) and not client.auth_status().is_enabled:
             click.echo("Warning: this cap has no effect until `kvstorectl auth enable`", err=True)
         lines = [_cap_line(held) for held in client.cap_list() if _subject_of(held) == subject]
+    if before and maxima:
+        click.echo(f"Replaced {before[0]}", err=True)
     session.show_lines(response, lines or [f"{_shown(subject)}: no cap"])
 
 

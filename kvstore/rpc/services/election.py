@@ -37,13 +37,10 @@ class ElectionService:
     def on_campaign(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3election_pb2.CampaignRequest, raw)
 
-        def with_lease(lease: int | RpcError) -> None:
-            if isinstance(lease, RpcError):
-                fail(call, lease)
-            else:
-                _Campaign(self._recipes, call, request, lease).begin()
+        def begin(waiting: UnaryCall, lease: int) -> None:
+            _Campaign(self._recipes, waiting, request, lease).begin()
 
-        self._recipes.session(call, request.lease, with_lease)
+        self._recipes.enqueue(call, request.lease, begin)
 
     def on_proclaim(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3election_pb2.ProclaimRequest, raw)

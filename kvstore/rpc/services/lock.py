@@ -27,13 +27,10 @@ class LockService:
     def on_lock(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3lock_pb2.LockRequest, raw)
 
-        def with_lease(lease: int | RpcError) -> None:
-            if isinstance(lease, RpcError):
-                fail(call, lease)
-            else:
-                _LockWaiter(self._recipes, call, request.name + b"/", lease).begin()
+        def begin(waiting: UnaryCall, lease: int) -> None:
+            _LockWaiter(self._recipes, waiting, request.name + b"/", lease).begin()
 
-        self._recipes.session(call, request.lease, with_lease)
+        self._recipes.enqueue(call, request.lease, begin)
 
     def on_unlock(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3lock_pb2.UnlockRequest, raw)

@@ -16,6 +16,7 @@ from kvstore.member.failures import deliver_result
 from kvstore.rpc.call import Call, UnaryCall
 from kvstore.rpc.grants import CredentialsChanged
 from kvstore.rpc.local_calls import LocalCalls
+from kvstore.rpc.metered_calls import MeteredCall
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 SESSION_TTL_S = 60
@@ -110,6 +111,17 @@ class Recipes:
         self._calls.unary(
             "/etcdserverpb.Lease/LeaseGrant", request, rpc_pb2.LeaseGrantResponse, client, granted
         )
+
+    def enqueue(self, call: UnaryCall, lease: int, begin: Callable[[UnaryCall, int], None]) -> None:
+        """Call `begin` with a waiter's call and the lease of its `session`, unless that fails."""
+
+        def with_lease(used: int | RpcError) -> None:
+            if isinstance(used, RpcError):
+                fail(call, used)
+            else:
+                begin(call if lease else _CallWithLease(call, self._calls, used), used)
+
+        self.session(call, lease, with_lease)
 
     def txn(self, client: Call, request: rpc_pb2.TxnRequest, then: TxnCallback) -> None:
         """Run a transaction."""
@@ -236,6 +248,23 @@ def _edge_request(
         sort_target=_CREATE,
         max_create_revision=create_revision_max,
     )
+
+
+class _CallWithLease(MeteredCall):
+    """A call whose client does not know its lease, and so cannot free it if a cap refuses."""
+
+    def __init__(self, call: UnaryCall, calls: LocalCalls, lease: int) -> None:
+        super().__init__(call, lambda _: None)
+        self._calls = calls
+        self._revoke = rpc_pb2.LeaseRevokeRequest(ID=lease)
+
+    def fail(self, code: int, text: str) -> None:
+        call, path = self._call, "/etcdserverpb.Lease/LeaseRevoke"
+        if text.startswith(CapExceeded.message):
+            reply = rpc_pb2.LeaseRevokeResponse
+            self._calls.unary(path, self._revoke, reply, call, lambda _: call.fail(code, text))
+        else:
+            call.fail(code, text)
 
 
 class _Wait:

@@ -9,13 +9,14 @@ from kvstore.apply.prefix_caps import STEP_KEYS
 from kvstore.base.cluster_version import CAPS
 from kvstore.base.errors import Code, PermissionDenied, RootNotLimited, SpaceExceeded, UserNotFound
 from kvstore.base.limits import MIB, Limits
-from kvstore.client import CapExceeded, PrefixCap, UserCap
+from kvstore.client import CapExceeded, PrefixCap, UserCap, admin_calls
 from kvstore.wire.pb import rpc_pb2, v3election_pb2, v3lock_pb2
 from kvstore.wire.pb.rate_limits_pb2 import Cap, RateLimit
 from tests.support.rpc.fake_calls import FakeStreamCall
+from tests.support.simulated.virtual_store import simulate
 from tests.unit.member.test_failover import cluster
 from tests.unit.rpc.test_overload import LimitedUser
-from tests.unit.rpc.test_rate_limits import with_users
+from tests.unit.rpc.test_rate_limits import PATIENT, with_users
 
 pytestmark = pytest.mark.slow
 
@@ -61,6 +62,47 @@ async def test_a_small_prefix_is_counted_at_once_and_binds_root_too(root, noisy,
     assert await root.namespace("app/").cap_list() == (PrefixCap(b"a/", 1, 0, 1, 12, False),)
 
 
+@with_users
+async def test_a_queue_whose_items_are_capped_can_be_drained(root, noisy, polite):
+    await root.cap_prefix("q/items/", keys=1)
+    await noisy.queue("q").put("first")
+    with pytest.raises(CapExceeded):
+        await noisy.queue("q").put("second")
+    job = await polite.queue("q").get(5)
+    await job.ack()
+    await noisy.queue("q").put("third")
+    assert job.value == b"first"
+
+
+def test_a_new_watch_above_the_cap_fails_but_one_that_resumes_waits_for_room():
+    async def scenario(store):
+        root, user = (
+            store.client(user=name, password="p", timing=PATIENT) for name in ("root", "u")
+        )
+        anybody = store.client()
+        await anybody.exchange(admin_calls.raise_cluster_version(0))
+        await anybody.role_add("u")
+        await anybody.role_grant_permission("u", "k", "read")
+        for name in ("root", "u"):
+            await anybody.user_add(name, "p")
+            await anybody.user_grant_role(name, name)
+        await anybody.auth_enable()
+        async with user.watch("k") as first, user.watch("k") as second:
+            await root.cap_user("u", watchers=1)
+            with pytest.raises(CapExceeded, match="1 watchers"):
+                await user.watch("k").__aenter__()
+            store.reset_connections(user)
+            await store.settle()
+            batches = [asyncio.ensure_future(watch.next_batch(60)) for watch in (first, second)]
+            await root.put("k", "v")
+            done, _ = await asyncio.wait(batches, timeout=10)
+            assert len(done) == 1
+            await root.cap_user("u", watchers=2)
+            assert [len(batch.events) for batch in await asyncio.gather(*batches)] == [1, 1]
+
+    simulate(scenario)
+
+
 def capped_user(*caps):
     user = LimitedUser()
     user.lab.call(user.machine, "/kvstorepb.RateLimits/Set", RateLimit(user="u"), Empty)
@@ -90,7 +132,7 @@ def test_watchers_count_across_streams_until_they_end():
     "cap", [Cap(user="u", watchers=1), Cap(user="u", leases=1), Cap(prefix=b"x/", keys=1)]
 )
 @pytest.mark.parametrize("path", ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"])
-def test_a_waiter_above_a_cap_is_told_so_and_leaves_no_key(path, cap):
+def test_a_waiter_above_a_cap_is_told_so_and_leaves_no_key_or_lease(path, cap):
     user = capped_user(cap)
     user.watch(b"k")
     request, token = v3lock_pb2.LockRequest(name=b"x"), user.metadata["token"]
@@ -101,6 +143,7 @@ def test_a_waiter_above_a_cap_is_told_so_and_leaves_no_key(path, cap):
     assert refused.text.startswith(CapExceeded.message)
     queue = rpc_pb2.RangeRequest(key=b"x/", range_end=b"x0")
     assert user.lab.call(user.machine, "KV/Range", queue, rpc_pb2.RangeResponse).count == 1
+    assert len(user.machine.node.member.keyspace.tables.lessor.leases()) == 1
 
 
 def test_an_observer_above_the_cap_is_told_so():

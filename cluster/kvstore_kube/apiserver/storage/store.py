@@ -76,8 +76,9 @@ LEASE_SHARED_S = 60
 
 
 def is_full(failure: RpcError) -> bool:
-    """Whether the store has refused a write for lack of space."""
-    return failure.message == "etcdserver: mvcc: database space exceeded"
+    """Whether the store has refused a write for lack of space, in its quota or under a cap."""
+    texts = ("etcdserver: mvcc: database space exceeded", "kvstore: cap exceeded")
+    return failure.message.startswith(texts)
 
 
 def is_too_large(failure: RpcError) -> bool:
