@@ -91,6 +91,13 @@ class Reader(Protocol):
 class ReadTxn(Reader, Protocol):
     """A snapshot of all trees. It is cheap to open, but pins old pages, so close it soon."""
 
+    def load_for_delete(self, tree: Tree, keys: Sequence[bytes]) -> list[int]:
+        """Bring into memory what deleting the first few of `keys` will read.
+
+        Return a number for each of those: in a bulk view with checksums, its value's own pages.
+        """
+        ...
+
     def close(self) -> None:
         """Release the view; idempotent."""
         ...

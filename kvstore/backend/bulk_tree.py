@@ -20,12 +20,15 @@ from kvstore.backend.lmdb_page import (
     node_count,
     search,
 )
+from kvstore.backend.pieces import piece_key
 
 _LEAVES_MIN: Final = 2
 """Windows grow, because many scans end early."""
 _LEAVES_MAX: Final = 64
 _PAGES_MAX: Final = 512
 """Of long values. A sync of the WAL may have to wait for one window."""
+_PAGE_HEADERS: Final = -1
+"""As `value_bytes_max`: the first page of a value and of each piece, as LMDB reads to free it."""
 
 
 class BulkTree(CheckedTree):
@@ -57,9 +60,19 @@ class BulkTree(CheckedTree):
             pin.id()
             some = keys[done : done + SLICE]
             if self.root.depth:
-                some = some[: self._read_ahead_for(some, value_bytes_max)]
+                pages, counts = self._pages_of(some, value_bytes_max)
+                self._file.read_ahead(pages)
+                some = some[: len(counts)]
             yield from CheckedTree.get_slices(self, pin, some, value_bytes_max)
             done += len(some)
+
+    def load_for_delete(self, keys: Sequence[bytes]) -> list[int]:
+        """Implement `ReadTxn.load_for_delete`."""
+        if not self.root.depth:
+            return [0] * len(keys)
+        pages, counts = self._pages_of(keys[:SLICE], _PAGE_HEADERS)
+        self._file.pages(pages)
+        return counts
 
     def _windows(
         self, pin: "lmdb.Transaction[bytes]", start: bytes, end: bytes | None, value_bytes_max: int
@@ -87,8 +100,8 @@ class BulkTree(CheckedTree):
             yield stop
             start, leaves_max = stop, min(4 * leaves_max, _LEAVES_MAX)
 
-    def _read_ahead_for(self, keys: Sequence[bytes], value_bytes_max: int) -> int:
-        """Read one window ahead; return how many of `keys` it covers."""
+    def _pages_of(self, keys: Sequence[bytes], value_bytes_max: int) -> tuple[list[int], list[int]]:
+        """Return the pages of one window, and for each key in it the number of overflow pages."""
         numbers: list[int] = []
         found: list[int] = []
         low, high = b"", None
@@ -99,20 +112,26 @@ class BulkTree(CheckedTree):
             numbers.append(found[0])
         distinct = sorted(set(numbers))
         if not self.root.overflow_pages:
-            self._file.read_ahead(distinct)
-            return len(keys)
+            return distinct, [0] * len(keys)
         leaves = dict(zip(distinct, self._file.each_page(distinct), strict=True))
         wanted: list[int] = []
-        covered = 0
-        while covered < len(keys) and len(wanted) < _PAGES_MAX:
-            key, leaf = keys[covered], leaves[numbers[covered]]
-            for index in range(search(leaf, key, 0), node_count(leaf)):
-                if not is_long(leaf, index) or not key_at(leaf, index).startswith(key):
-                    break
-                self._add_pages(wanted, leaf, index, value_bytes_max)
-            covered += 1
-        self._file.read_ahead(wanted)
-        return covered
+        counts: list[int] = []
+        while len(counts) < len(keys) and len(wanted) < _PAGES_MAX:
+            at = len(counts)
+            counts.append(self._add_record(wanted, keys[at], leaves[numbers[at]], value_bytes_max))
+        return wanted, counts
+
+    def _add_record(self, wanted: list[int], key: bytes, leaf: bytes, value_bytes_max: int) -> int:
+        """Add the pages of the record at `key` in `leaf`; return how many it has."""
+        node, index = key, search(leaf, key, 0)
+        pages = 0
+        while index < node_count(leaf) and is_long(leaf, index) and key_at(leaf, index) == node:
+            pages += self._add_pages(wanted, leaf, index, value_bytes_max)
+            node, index = piece_key(key, pages), index + 1
+            if self.pieces and index == node_count(leaf):
+                leaf = self._file.pages(self._leaves_from(node, None, 1)[0])
+                index = search(leaf, node, 0)
+        return pages
 
     def _leaves_from(
         self, start: bytes, end: bytes | None, count_max: int
@@ -133,9 +152,10 @@ class BulkTree(CheckedTree):
     def _begins_record(self, leaf: bytes, index: int) -> bool:
         return not self._is_piece(key_at(leaf, index))
 
-    def _add_pages(self, wanted: list[int], leaf: bytes, index: int, value_bytes_max: int) -> None:
+    def _add_pages(self, wanted: list[int], leaf: bytes, index: int, value_bytes_max: int) -> int:
         first, count = long_value_pages(leaf, index)
         if value_bytes_max >= len(leaf):
             wanted.extend(range(first, first + count))
-        elif self._begins_record(leaf, index):
+        elif value_bytes_max == _PAGE_HEADERS or self._begins_record(leaf, index):
             wanted.append(first)
+        return count

@@ -12,6 +12,7 @@ import lmdb
 
 from kvstore.backend import pieces
 from kvstore.backend.backend import FIRST_SLICE, KEY_BYTES_MAX, SLICE, SLICE_BYTES, WHOLE, Records
+from kvstore.backend.bulk_tree import BulkTree
 from kvstore.backend.checks import Checked
 from kvstore.backend.footprint import Tally
 from kvstore.backend.kernel_tree import KernelTree
@@ -192,6 +193,13 @@ class LmdbReadTxn(_LmdbReader):
         """With `is_own`, closing the view ends the LMDB transaction; otherwise its writer does."""
         super().__init__(txn, trees, checked)
         self._is_own = is_own
+
+    def load_for_delete(self, tree: Tree, keys: Sequence[bytes]) -> list[int]:
+        """Bring into memory what deleting the first few of `keys` will read."""
+        checked = None if self._checked is None else self._checked.trees[tree]
+        if isinstance(checked, BulkTree):
+            return checked.load_for_delete(keys)
+        return [0] * len(next(self.get_slices(tree, keys, value_bytes_max=1)))
 
     def switch_to(self, snapshot: "lmdb.Transaction[bytes]", checked: Checked | None) -> None:
         """Switch to a snapshot with the same data, after the viewed transaction has committed."""

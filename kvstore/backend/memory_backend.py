@@ -194,6 +194,11 @@ class MemoryReadTxn(_MemoryReader):
 
     __slots__ = ()
 
+    def load_for_delete(self, tree: Tree, keys: Sequence[bytes]) -> list[int]:
+        """Everything is in memory."""
+        del tree
+        return [0] * len(keys)
+
     def close(self) -> None:
         """Drop the trees, so that a read after `close` fails immediately."""
         self._trees = {}

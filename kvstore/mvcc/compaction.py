@@ -17,7 +17,7 @@ from heapq import heappop, heappush
 from itertools import chain
 from typing import Final
 
-from kvstore.backend.backend import Reader, WriteTxn
+from kvstore.backend.backend import SLICE, Reader, ReadTxn, WriteTxn
 from kvstore.backend.schema import KEYS, REVISIONS, Tree
 from kvstore.base import failpoint
 from kvstore.mvcc import meta
@@ -37,9 +37,7 @@ from kvstore.mvcc.revision import NEVER_COMPACTED, encode_revision, main_of
 
 _GARBAGE_MAX: Final = 1 << 17
 """Records that one round collects: 8 MB of memory."""
-_LOADED_BYTES_MAX: Final = 2 << 20
-_BYTES_PER_RECORD: Final = 4096
-"""A long value counts as many records, since each of its pages is freed and verified."""
+_LOADED_PAGES_MAX: Final = 512
 _PLACE_BYTES: Final = len(encode_revision(0, 0))
 _START_BYTES: Final = HISTORY_BYTES + 6
 """The start of a record, up to the length of its key. The scan reads no more."""
@@ -69,7 +67,8 @@ class Removal:
         """A heap of REVISIONS keys."""
         self._loaded: list[bytes] = []
         """The lowest of the garbage, in a heap of its own, whose pages are in memory."""
-        self._weights: dict[bytes, int] = {}
+        self._pages: dict[bytes, int] = {}
+        """Of the long values among those. Freeing a page counts as much as deleting a record."""
         self.has_written = False
         """Whether `write` was called after the last `read`."""
         self._is_deleting = False
@@ -98,7 +97,7 @@ class Removal:
             return bool(self._garbage) and not self._loaded
         return self._next is not None
 
-    def read(self, txn: Reader, records_max: int) -> None:
+    def read(self, txn: ReadTxn, records_max: int) -> None:
         """Collect garbage, or load the pages of some, in any thread. `txn` sees each `write`."""
         self.has_written = False
         if self._is_deleting:
@@ -133,28 +132,23 @@ class Removal:
         self._next = encode_revision(max(removed, 0), 0)
         return True
 
-    def _load(self, txn: Reader, records_max: int) -> None:
-        """Read the next garbage and its heads, whose pages LMDB looks at when it deletes them."""
-        garbage = self._garbage
-        marked = [heappop(garbage) for _ in range(min(records_max, len(garbage)))]
-        keys: list[bytes] = []
-        count = size = 0
-        for records in txn.get_slices(REVISIONS, [place[:_PLACE_BYTES] for place in marked]):
-            for record in records:
-                if record is not None:
-                    size += len(record)
-                    if len(record) > _BYTES_PER_RECORD:
-                        self._weights[marked[count]] = 1 + len(record) // _BYTES_PER_RECORD
-                    if len(marked[count]) > _PLACE_BYTES:
-                        keys.append(key_of(record, HISTORY_BYTES)[:CHUNK_BYTES])
-                count += 1
-            if size >= _LOADED_BYTES_MAX:
-                break
-        for _ in txn.get_slices(KEYS, keys, value_bytes_max=HEAD_BYTES):
-            pass
-        for place in marked[count:]:
-            heappush(garbage, place)
-        self._loaded = marked[:count]
+    def _load(self, txn: ReadTxn, records_max: int) -> None:
+        """Load the pages of the next garbage and of its heads."""
+        garbage, loaded, pages = self._garbage, self._loaded, 0
+        while garbage and len(loaded) < records_max and pages < _LOADED_PAGES_MAX:
+            count = min(SLICE, records_max - len(loaded), len(garbage))
+            marked = [heappop(garbage) for _ in range(count)]
+            counts = txn.load_for_delete(REVISIONS, [place[:_PLACE_BYTES] for place in marked])
+            self._pages.update({marked[at]: own for at, own in enumerate(counts) if own > 1})
+            pages += sum(counts)
+            loaded += marked[: len(counts)]
+            for place in marked[len(counts) :]:
+                heappush(garbage, place)
+        tombstones = [place[:_PLACE_BYTES] for place in loaded if len(place) > _PLACE_BYTES]
+        records = chain.from_iterable(txn.get_slices(REVISIONS, tombstones))
+        keys = sorted([key_of(record, HISTORY_BYTES)[:CHUNK_BYTES] for record in records if record])
+        while keys:
+            del keys[: len(txn.load_for_delete(KEYS, keys))]
 
     def _collect(self, txn: Reader, left: int) -> int:
         """Scan up to `left` records; return how many more this step may process."""
@@ -188,7 +182,7 @@ class Removal:
         tombstones: list[bytes] = []
         while garbage and left > 0:
             place = heappop(garbage)
-            left -= self._weights.pop(place, 1)
+            left -= self._pages.pop(place, 1)
             if len(place) == _PLACE_BYTES:
                 places.append(place)
             elif place.endswith(_TOMBSTONE_MARK):

@@ -107,7 +107,7 @@ NEEDS = {
 UNBOUNDED = {
     "idle": "sends nothing",
     "metrics": "reads no keys",
-    "defragment": "LMDB copies the file",
+    "defragment": "copies every page",
     **dict.fromkeys(
         ("json-list", "json-put", "patroni-cluster", "patroni-heartbeat", "apisix-resume"),
         "the gateway makes the same calls as a gRPC client",

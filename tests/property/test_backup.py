@@ -151,7 +151,7 @@ def test_a_harmed_backup_restores_the_right_state_or_none(*, full: bool) -> None
     lab, other, rng = run(3, steps=2), BackupLab(1, seed=5), Random(0)
     other.write(3)
     intact, refused = dict(lab.target.stored), 0
-    for _ in range(1000 if full else 60):
+    for _ in range(1000 if full else 90):
         stored = lab.target.stored = dict(intact)
         name = rng.choice(sorted(intact))
         file, position = bytearray(intact[name]), rng.randrange(len(intact[name]))

@@ -85,6 +85,16 @@ def test_nearly_every_page_is_asked_for_before_it_is_read(keyspace, monkeypatch)
     assert len(unannounced) < len(announced) / 5
 
 
+@pytest.mark.parametrize("generator", [0], indirect=True)
+def test_what_is_loaded_for_a_delete_covers_every_long_value(keyspace):
+    keyspace.put(b"with pieces in several leaves", bytes(1024 * KIB))
+    with closing(keyspace.backend.begin_bulk_read()) as txn:
+        keys, pages = [key for key, _ in txn.scan(REVISIONS)], []
+        while len(pages) < len(keys):
+            pages += txn.load_for_delete(REVISIONS, keys[len(pages) :])
+        assert sum(pages) == txn._checked.trees[REVISIONS].root.overflow_pages
+
+
 def as_lmdb_sees(directory):
     with lmdb.open(str(directory), max_dbs=len(Tree), lib_version=0) as env:
         trees = [env.open_db(tree.value) for tree in Tree]
