@@ -237,6 +237,10 @@ class Planner:
         may_compact = Fault.COMPACT in self.kinds and fault.duration_s >= 1
         if may_compact and fault.kind in _FALLING_BEHIND and rng.random() < self._compacting:
             return replace(fault, kind=Fault.COMPACT, hits_leader=False)
+        may_restart = fault.kind is Fault.CLOCK_BEHIND and Fault.KILL_WORKER in self.kinds
+        if may_restart and fault.request and rng.randrange(3):
+            # A process can guard against a clock that goes back only with what it remembers.
+            return replace(fault, kind=Fault.KILL_WORKER, duration_s=self.durations.brief(rng))
         later = moment.run[moment.position + 1 :]
         until_s = moment.trigger.at_s + fault.delay_s + fault.duration_s
         during = [each for each in later if each.at_s < until_s]
