@@ -121,15 +121,6 @@ class Budget:
         self._measure(txn)
         self._require(self._taken, 0)
 
-    def removed_pages(self, txn: "lmdb.Transaction[bytes]") -> int:
-        """Estimate the pages that `txn` has removed from the history."""
-        tally = self.tallies.get(Tree.REVISIONS)
-        if tally is None or not tally.deletes:
-            return 0
-        stat = txn.stat(self._trees[Tree.REVISIONS])
-        pages = stat["leaf_pages"] + stat["overflow_pages"]
-        return max(tally.deletes * pages // (stat["entries"] + 1), tally.deleted_pieces)
-
     def committed(self) -> None:
         """Record that the transaction was committed."""
         self.ended()

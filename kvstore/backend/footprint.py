@@ -46,22 +46,13 @@ class Pages(NamedTuple):
 class Tally:
     """Counts the changes that a transaction has made to one tree."""
 
-    __slots__ = (
-        "_page_bytes",
-        "deleted_pieces",
-        "deletes",
-        "inline_bytes",
-        "overflow_pages",
-        "puts",
-    )
+    __slots__ = ("_page_bytes", "deletes", "inline_bytes", "overflow_pages", "puts")
 
     def __init__(self, page_bytes: int) -> None:
         self._page_bytes = page_bytes
         self.puts = 0
         """Excludes appends, which all share the tree's rightmost path."""
         self.deletes = 0
-        self.deleted_pieces = 0
-        """The part of `deletes` that are further pieces of long values."""
         self.inline_bytes = 0
         self.overflow_pages = 0
 

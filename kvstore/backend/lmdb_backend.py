@@ -58,9 +58,6 @@ The real number is about a third of the estimate, up to 42 MiB.
 _SHARED_BYTES_MAX: Final = 4 * MIB
 """Or when it holds this much data. Long values get pages of their own, which a later commit does
 not copy again, so holding more of them would only cost memory."""
-_REMOVED_MAX: Final = 384
-"""Or when it has removed about so many pages of history. The commit verifies each, and a list of
-over 510 needs contiguous pages."""
 _SCRUBBED_PAGES: Final = 256
 _SCRATCH_KEY: Final = b"\xff"
 """A temporary key in META that is never committed."""
@@ -498,7 +495,6 @@ class LmdbBackend:
             if (
                 self._shared_pages >= self.shared_pages_max
                 or self._shared_bytes >= _SHARED_BYTES_MAX
-                or self._budget.removed_pages(txn) >= _REMOVED_MAX
             ):
                 self.commit_shared()
         else:

@@ -399,9 +399,7 @@ class LmdbWriteTxn(_LmdbReader):
         if deleted:
             checked.pieces -= deleted
             self.changes += deleted
-            tally = self._tally(tree)
-            tally.deletes += deleted
-            tally.deleted_pieces += deleted
+            self._tally(tree).deletes += deleted
 
     def _blame(self, error: lmdb.Error) -> None:
         if self._checked is not None:

@@ -133,18 +133,3 @@ def test_a_long_value_takes_scattered_pages_and_leaves_the_rest_of_the_freelist(
         txn.commit()
         assert backend.size_bytes == size
         assert len(before - set(file.last.freelist.entries())) < len(before) / 4
-
-
-@pytest.mark.parametrize("pages", [1, 100])
-def test_short_removals_are_committed_before_their_pages_exceed_one_list(tmp_path, pages):
-    keys = [number.to_bytes(16) for number in range(600 // pages)]
-    with opened(tmp_path) as backend:
-        txn = backend.begin_write()
-        txn.append_many(REVISIONS, [(key, bytes(pages * PIECE)) for key in keys])
-        txn.commit()
-        for key in keys:
-            txn = backend.begin_write(is_short=True)
-            txn.delete(REVISIONS, key)
-            txn.commit()
-        backend.commit_shared()
-        assert 300 < max(map(len, backend._checks.file.last.freelist.entries())) // 8 < 510
