@@ -298,6 +298,7 @@ class Backend(Protocol):
     def slack_bytes(self) -> int:
         """The part of `live_bytes` that is unused space within the pages of REVISIONS.
 
+        The overhead of `pieces` is included, so that splitting a value costs no quota.
         It is exact after `commit_shared`, and 0 in a keyspace without checksums.
         """
         ...

@@ -14,6 +14,7 @@ from typing import Final
 
 import lmdb
 
+from kvstore.backend import pieces
 from kvstore.backend.address_space import largest_map_bytes, mapping
 from kvstore.backend.budget import Budget, live_bytes
 from kvstore.backend.checked_file import CheckedFile
@@ -364,7 +365,9 @@ class LmdbBackend:
         committed = self._live_bytes(None, history)
         # The slack is that of the last commit, and the shared transaction may have freed pages.
         kept = min(self._live_bytes(self._shared, history), committed)
-        return self._checks.file.slack_bytes * kept // committed
+        file = self._checks.file
+        slack = file.slack_bytes + pieces.OVERHEAD_BYTES * pieces.count_in(file.last.roots)
+        return slack * kept // committed
 
     def copy_to(self, directory: Path, *, adds_checksums: bool = False) -> None:
         """Durably write a compacted copy of the last commit to a directory.

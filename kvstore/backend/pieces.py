@@ -20,6 +20,8 @@ from kvstore.backend.lmdb_page import HEADER_BYTES, NO_PAGE, Root, encode_root
 NAME: Final = b"pieces"
 RECORD_KEY_BYTES: Final = 16
 PIECE_KEY_BYTES: Final = 20
+OVERHEAD_BYTES: Final = HEADER_BYTES + PIECE_KEY_BYTES + 18
+"""What a further piece adds at most: the header of its page, and its node."""
 _SECOND: Final = b"\x00\x00\x00\x01"
 
 

@@ -133,3 +133,15 @@ def test_a_long_value_takes_scattered_pages_and_leaves_the_rest_of_the_freelist(
         txn.commit()
         assert backend.size_bytes == size
         assert len(before - set(file.last.freelist.entries())) < len(before) / 4
+
+
+def test_pieces_cost_no_more_quota_than_whole_values(tmp_path):
+    used = []
+    for splits in (False, True):
+        with opened(tmp_path / str(splits)) as backend:
+            backend.splits_values = splits
+            txn = backend.begin_write()
+            txn.append(REVISIONS, bytes(16), bytes(100 * PIECE))
+            txn.commit()
+            used.append(backend.live_bytes - backend.slack_bytes)
+    assert used[0] == used[1]
