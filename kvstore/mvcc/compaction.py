@@ -37,6 +37,8 @@ from kvstore.mvcc.revision import NEVER_COMPACTED, encode_revision, main_of
 
 _GARBAGE_MAX: Final = 1 << 17
 """Records that one round collects: 8 MB of memory."""
+_SCANNED_PER_LOADED: Final = 4
+"""Scanning is cheaper, and on a saturated member each `read` waits for the event loop."""
 _LOADED_PAGES_MAX: Final = 512
 _PLACE_BYTES: Final = len(encode_revision(0, 0))
 _START_BYTES: Final = HISTORY_BYTES + 6
@@ -97,14 +99,19 @@ class Removal:
             return bool(self._garbage) and not self._loaded
         return self._next is not None
 
-    def read(self, txn: ReadTxn, records_max: int) -> None:
-        """Collect garbage, or load the pages of some, in any thread. `txn` sees each `write`."""
+    def read(self, txn: ReadTxn, records_max: int) -> int:
+        """Collect garbage, or load the pages of some; return the number of records examined.
+
+        This may run in any thread. `txn` must see each earlier `write`.
+        """
         self.has_written = False
         if self._is_deleting:
             self._load(txn, records_max)
-        else:
-            self._collect(txn, records_max)
-            self._sweep.allow(len(self._garbage))
+            return len(self._loaded)
+        scanned_max = _SCANNED_PER_LOADED * records_max
+        left = self._collect(txn, scanned_max)
+        self._sweep.allow(len(self._garbage))
+        return scanned_max - left
 
     def write(self, txn: WriteTxn, records_max: int) -> bool:
         """Like `step`, but delete only what `read` has loaded."""

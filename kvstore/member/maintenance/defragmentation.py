@@ -9,12 +9,20 @@ complete. Entries that have left memory meanwhile are read from the WAL.
 import logging
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import chain
 
 from kvstore.apply import StateMachine
 from kvstore.apply.command import count_operations
 from kvstore.backend.backend import Backend
 from kvstore.base import failpoint
-from kvstore.base.errors import RpcError, SpaceExceeded, Stopped, StorageFull, Unavailable
+from kvstore.base.errors import (
+    CheckpointPending,
+    RpcError,
+    SpaceExceeded,
+    Stopped,
+    StorageFull,
+    Unavailable,
+)
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import KIB
 from kvstore.member.interfaces import Keyspaces, Worker
@@ -31,6 +39,10 @@ logger = logging.getLogger(__name__)
 _RETRY_S = 0.005
 _ENTRIES_BYTES = 256 * KIB
 """Of one transaction, whose commit cannot be sliced."""
+_READ_BYTES = 8 * _ENTRIES_BYTES
+"""The copy gets no slices during a read."""
+_SHARE_MAX = 32.0
+_SHARE_DECAY = 0.9
 _CHECK_INTERVAL_S = 10.0
 _AUTOMATIC_PAUSE_S = 3600.0
 """The time after an automatic defragmentation, even a failed one, in which no other starts."""
@@ -55,6 +67,21 @@ class Outrun(Unavailable):
 def is_fragmented(size_bytes: int, live_bytes: int, free_bytes_min: int) -> bool:
     """Whether an automatic defragmentation would free enough, for good, to be worth a copy."""
     return size_bytes - live_bytes >= max(free_bytes_min, _FREE_PER_LIVE_BYTE * live_bytes)
+
+
+class Pursuit:
+    """The copy's share of the event loop, which grows while it does not gain on the log."""
+
+    def __init__(self) -> None:
+        self.share = 1.0
+        self.has_caught_up = False
+        self._lag = float("inf")
+
+    def note(self, lag: int) -> None:
+        """Take the number of entries that the copy lacks after a transaction."""
+        self.has_caught_up |= not lag
+        factor = 2 if 0 < self._lag <= lag else _SHARE_DECAY
+        self.share, self._lag = min(max(factor * self.share, 1.0), _SHARE_MAX), lag
 
 
 class Defragmentation:
@@ -83,7 +110,10 @@ class Defragmentation:
         self._copy: StateMachine | None = None
         self._applying: Iterator[None] | None = None
         self._durable_index = LogIndex(0)
-        self._is_canceled = False
+        self._pursuit = Pursuit()
+        self._is_checkpointing = False
+        self._error: RpcError | None = None
+        """Why the defragmentation ends, as soon as no worker uses the copy."""
         self._check_at = member.clock.monotonic() + _CHECK_INTERVAL_S
 
     @property
@@ -132,7 +162,7 @@ class Defragmentation:
         self._generation = self._snapshots.next_generation()
         self._former_bytes = backend.size_bytes
         self._durable_index = LogIndex(0)
-        self._is_canceled = False
+        self._error = None
         self._retention.copy_index = self._journal.first_index
         logger.info(
             "starting to defragment",
@@ -140,67 +170,76 @@ class Defragmentation:
         )
         generation = self._generation
         self._keyspaces.remove(generation)
+        self._member.keyspace.readers += 1  # keeps the source open if a snapshot replaces it
         self._copier.submit(partial(self._keyspaces.copy, backend, generation), self._copied)
 
     def _copied(self, result: Backend | BaseException) -> None:
+        self._member.keyspace.readers -= 1
         if isinstance(result, StorageFull):
             self._end(SpaceExceeded(str(result)), None)
         elif isinstance(result, BaseException):
             self._member.stop(result)
-        elif self._member.failure is not None or self._is_canceled:
-            self._end(Superseded() if self._is_canceled else Stopped(), result)
+        elif self._member.failure is not None or self._error is not None:
+            self._end(self._error or Stopped(), result)
         else:
             logger.info("the copy is written, and catches up", extra={"bytes": result.size_bytes})
-            self._copy = StateMachine(result)
+            self._copy, self._pursuit = StateMachine(result), Pursuit()
             self._catch_up()
 
     # --- catching up with the log
 
     def _catch_up(self) -> None:
         if self._member.failure is None:
-            take_turn(self._member, self._slice)
-        elif self._copy is not None:
+            take_turn(self._member, self._slice, self._pursuit.share)
+        elif self._copy is not None and not self._is_checkpointing:
             self._end(Stopped(), self._copy.backend)
 
     def _slice(self, deadline: float) -> None:
         """Apply one slice of entries to the copy; once it has caught up, take the next step."""
         member, copy = self._member, self._copy
         assert copy is not None
-        if self._is_canceled:
-            self._end(Superseded(), copy.backend)
-            return
         if member.is_waiting_for_space:
             # Avoid a deadlock: the switch waits for that transaction, which needs the copy's space.
-            self._end(SpaceExceeded("the disk has no space for writes beside a copy"), copy.backend)
-            return
+            self._error = SpaceExceeded("the disk has no space for writes beside a copy")
+        elif self._error is None:
+            self._advance(copy, deadline)
+        if self._error is None:
+            self._continue(copy)
+        elif self._is_checkpointing:
+            member.scheduler.later(_RETRY_S, self._catch_up)
+        else:
+            self._end(self._error, copy.backend)
+
+    def _advance(self, copy: StateMachine, deadline: float) -> None:
         try:
             self._apply_slice(copy, deadline)
+        except CheckpointPending:  # before a transaction began
+            self._applying = None
+            self._make_durable(copy)
         except StorageFull as problem:
-            self._end(SpaceExceeded(str(problem)), copy.backend)
-            return
+            self._error = SpaceExceeded(str(problem))
         self._retention.copy_index = copy.applied.index
-        self._continue(copy)
+        if self._applying is None and copy.applied.index < self._journal.oldest_index:
+            self._error = Outrun()
 
     def _continue(self, copy: StateMachine) -> None:
         member, journal, index = self._member, self._journal, copy.applied.index
         if self._applying is not None:
             self._catch_up()
-        elif index < journal.oldest_index:
-            self._end(Outrun(), copy.backend)
-        elif copy.backend.needs_checkpoint:  # or it could not reuse the pages that it replaces
-            self._make_durable(copy)
         elif index < journal.first_index:
-            self._retention.read(LogIndex(index + 1), _ENTRIES_BYTES, partial(self._read, copy))
-        elif member.is_applying or index < member.machine.applied.index:
+            self._retention.read(LogIndex(index + 1), _READ_BYTES, partial(self._read, copy))
+        elif member.is_applying or self._is_checkpointing or index < member.machine.applied.index:
             member.scheduler.later(_RETRY_S, self._catch_up)
         elif self._durable_index < journal.first_index:  # a start could not replay from there
             self._make_durable(copy)
+            self._catch_up()
         else:
             self._switch(copy)
 
     def _read(self, copy: StateMachine, entries: list[Entry]) -> None:
-        if entries:
-            self._applying = self._apply_steps(copy, entries)
+        self._applying = chain.from_iterable(
+            map(partial(self._apply_steps, copy), _batches(entries))
+        )
         self._catch_up()
 
     def _apply_slice(self, copy: StateMachine, deadline: float) -> None:
@@ -212,7 +251,7 @@ class Defragmentation:
                     return
             self._applying = None
             index, upto = copy.applied.index, member.machine.applied.index
-            if not journal.first_index <= index < upto or copy.backend.needs_checkpoint:
+            if not journal.first_index <= index < upto:
                 return
             entries = journal.batch(LogIndex(index + 1), _ENTRIES_BYTES, upto=upto)
             self._applying = self._apply_steps(copy, entries)
@@ -239,23 +278,32 @@ class Defragmentation:
             apply_txn.txn.abort()
             raise
         apply_txn.commit()
+        self._pursuit.note(self._member.machine.applied.index - copy.applied.index)
+        # A checkpoint lets it reuse the pages that it replaces, but would put off the switch.
+        if copy.backend.needs_checkpoint and not self._pursuit.has_caught_up:
+            self._make_durable(copy)
 
     # --- the switch
 
     def _make_durable(self, copy: StateMachine) -> None:
+        """Start a checkpoint, unless one is running. The copy keeps catching up meanwhile."""
+        if self._is_checkpointing:
+            return
         index = self._retention.copy_checkpoint = copy.applied.index
         checkpoint = copy.backend.begin_checkpoint()
+        self._is_checkpointing = True
 
         def finished(result: object) -> None:
+            self._is_checkpointing = False
             if isinstance(result, StorageFull):
-                self._end(SpaceExceeded(str(result)), copy.backend)
-                return
-            if isinstance(result, BaseException):
+                self._error = SpaceExceeded(str(result))
+            elif isinstance(result, BaseException):
                 self._member.stop(result)
-                return
-            checkpoint.finish()
-            self._durable_index = index
-            self._catch_up()
+            else:
+                checkpoint.finish()
+                self._durable_index = index
+            if self._member.failure is not None:
+                self._end(Stopped(), copy.backend)
 
         # Not on the disk worker, which a checkpoint of the current keyspace may occupy for seconds.
         self._copier.submit(checkpoint.make_durable, finished)
@@ -282,7 +330,7 @@ class Defragmentation:
     def cancel(self) -> None:
         """Cancel the running defragmentation, because a snapshot will replace the keyspace."""
         if self.is_running:
-            self._is_canceled = True  # the next step removes the copy
+            self._error = Superseded()  # the next step removes the copy
 
     def _end(self, error: RpcError | None, unused: Backend | None) -> None:
         if unused is not None:
@@ -299,3 +347,12 @@ class Defragmentation:
         waiting, self._waiting = self._waiting, []
         for done in waiting:
             done(error)
+
+
+def _batches(entries: list[Entry]) -> Iterator[list[Entry]]:
+    start = size = 0
+    for end, entry in enumerate(entries, 1):
+        size += len(entry.data)
+        if size >= _ENTRIES_BYTES or end == len(entries):
+            yield entries[start:end]
+            start, size = end, 0

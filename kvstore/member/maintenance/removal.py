@@ -68,8 +68,9 @@ class Remover:
             self._member.machine.backend.commit_shared()
         reader = BulkReader.of_last_commit(self._member)
 
-        def done(_: None) -> None:
+        def done(examined: int) -> None:
             reader.close()
+            self._member.metrics.removal_records += examined
             self._continue()
 
         batch = self._member.config.limits.compaction_batch
@@ -96,7 +97,6 @@ class Remover:
             txn = backend.begin_write(is_short=True)
             is_done = removal.write(txn, _REMOVED_PER_STEP)
             txn.commit()
-            self._member.metrics.removal_records += _REMOVED_PER_STEP
             if is_done or removal.needs_read or clock.monotonic() >= deadline:
                 return
 

@@ -132,9 +132,11 @@ class Retention:
         for peer, hold in list(self._holds.items()):
             match = consensus.match_index(peer)
             heard_at = max(hold.renewed_at, consensus.last_contact_at.get(peer, 0.0))
+            # The match index of a peer that is still fetching may be that of its damaged keyspace.
+            is_back = heard_at > hold.renewed_at
             if (
                 peer not in consensus.membership.members
-                or match >= max(hold.after, journal.first_index)
+                or (is_back and match >= max(hold.after, journal.first_index))
                 or (peer in consensus.linked and not consensus.is_leader)
                 or now - heard_at > _PATIENCE_S
                 or max(match, hold.after) < journal.oldest_index

@@ -9,15 +9,16 @@ _SLICE_MIN_S: Final = 0.0005
 """A write takes several loop iterations on each member, and waits for a slice in each."""
 
 
-def take_turn(member: Member, run_slice: Callable[[float], None]) -> None:
+def take_turn(member: Member, run_slice: Callable[[float], None], share: float = 1.0) -> None:
     """Call `run_slice` with its deadline in the next iteration.
 
-    A slice takes as long as it has waited, so that it keeps up with a saturated loop.
+    A slice takes `share` times as long as it has waited, so that a busy loop does not starve it.
     """
     asked_at = member.clock.monotonic()
 
     def run() -> None:
         now = member.clock.monotonic()
-        run_slice(now + min(max(now - asked_at, _SLICE_MIN_S), member.config.limits.slice_s))
+        slice_s = share * min(max(now - asked_at, _SLICE_MIN_S), member.config.limits.slice_s)
+        run_slice(now + min(slice_s, member.config.election_timeout_s / 4))
 
     member.scheduler.soon(run)

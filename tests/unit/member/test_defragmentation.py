@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore.base.errors import StorageFull
-from kvstore.member.maintenance.defragmentation import is_fragmented
+from kvstore.member.maintenance.defragmentation import Pursuit, is_fragmented
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
@@ -194,3 +194,25 @@ def test_a_copy_without_space_for_concurrent_writes_is_removed(method, monkeypat
     assert machine.node.member.machine.backend is former
     assert len(machine.keyspaces.generations()) == 1
     assert lab.value(machine, b"k") == b"v"
+
+
+@pytest.mark.parametrize(("cost", "share_max"), [(0.5, 1), (1, 2), (5, 11)])
+def test_a_copy_takes_as_much_of_the_loop_as_it_needs_to_catch_up(cost, share_max) -> None:
+    """While the copy applies 100 entries, the member applies `cost` times as many per share."""
+    pursuit, lag = Pursuit(), 2000
+    for _ in range(200):
+        lag = max(lag + round(100 * cost / pursuit.share) - 100, 0)
+        pursuit.note(lag)
+        assert pursuit.share <= share_max
+        if not lag:
+            break
+    assert not lag
+
+
+def test_the_source_has_a_reader_while_it_is_copied() -> None:
+    lab = MemberLab(1)
+    node = lab.leader().node
+    node.defragmentation.start(lambda _: None)
+    assert node.member.keyspace.readers == 1
+    lab.elapse(1.0)
+    assert node.member.keyspace.readers == 0

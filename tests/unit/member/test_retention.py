@@ -1,6 +1,8 @@
 """Entries behind a snapshot, a repair or a defragmentation are read from the WAL."""
 
 from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,7 +11,7 @@ from kvstore.base.limits import KIB, Limits
 from kvstore.member.maintenance.defragmentation import Outrun
 from kvstore.member.repair.recipient import Recipient
 from kvstore.simulation.fakes.disk import SimDisk
-from kvstore.simulation.fakes.host import SimBackend, SimWorker
+from kvstore.simulation.fakes.host import SimBackend
 from kvstore.wire.pb import rpc_pb2
 from tests.support.simulated.member_lab import MemberLab
 from tests.support.simulated.repair_lab import RepairLab, chunk_from, damaged_follower
@@ -142,11 +144,13 @@ def refuse_on(machine):
 
 
 @pytest.mark.slow
-def test_a_fetched_keyspace_needs_no_snapshot_after_a_long_restart(caplog):
+@pytest.mark.parametrize("begins_quietly", [False, True])
+def test_a_fetched_keyspace_needs_no_snapshot_after_a_long_restart(begins_quietly, caplog):
     caplog.set_level("INFO", "kvstore.member.maintenance.snapshots")
     lab = RepairLab(3, limits=LIMITS)
     host, log, request = damaged_follower(lab)
-    write(lab)
+    if not begins_quietly:
+        write(lab)
     recipient = Recipient(host._storage(), log, request)
     recipient.add(chunk_from(lab, lab.leader(), recipient.request))
     write(lab)
@@ -160,24 +164,29 @@ def test_a_fetched_keyspace_needs_no_snapshot_after_a_long_restart(caplog):
     assert "sending a snapshot" not in caplog.messages
 
 
-def during_a_defragmentation(limits=LIMITS):
-    """Write while the copy is checkpointed; return the cluster, the member and the outcome."""
+def during_a_defragmentation(limits=LIMITS, *, held_job):
+    """Write while the copy is made (job 0) or checkpointed (1); return the outcome too."""
     lab = MemberLab(1, limits)
-    machine, outcomes = lab.leader(), []
-    defragmentation = machine.node.defragmentation
-    copier = defragmentation._copier = SimWorker(lab.sim, machine, lambda: 0.01)
-    defragmentation.start(outcomes.append)
-    lab.elapse(0.015)
-    copier.held_until = lab.sim.now + FOR_LONG_S
+    machine, outcomes, jobs = lab.leader(), [], count()
+
+    def submit(work, done):
+        machine.post(3.0 if next(jobs) == held_job else 0.001, done, work())
+
+    machine.node.defragmentation._copier = SimpleNamespace(submit=submit)
+    machine.node.defragmentation.start(outcomes.append)
+    lab.elapse(0.01)
     write(lab, keys=40)
-    copier.held_until = 0.0
     while not outcomes:
-        lab.elapse(0.001)
+        lab.elapse(0.005)
     return lab, machine, outcomes[0]
 
 
-def test_a_copy_catches_up_from_the_wal_and_survives_a_power_cut_after_the_switch():
-    lab, machine, error = during_a_defragmentation()
+@pytest.mark.parametrize("held_job", [0, 1])
+def test_a_copy_catches_up_from_the_wal_and_survives_a_power_cut_after_the_switch(
+    held_job, monkeypatch
+):
+    monkeypatch.setattr("kvstore.member.maintenance.defragmentation._ENTRIES_BYTES", 3 * KIB)
+    lab, machine, error = during_a_defragmentation(held_job=held_job)
     assert error is None
     machine.cut_power()
     machine.start()
@@ -187,7 +196,7 @@ def test_a_copy_catches_up_from_the_wal_and_survives_a_power_cut_after_the_switc
 
 def test_a_defragmentation_is_given_up_at_the_limit_of_the_wal():
     limits = replace(LIMITS, wal_retained_bytes_max=16 * KIB, wal_held_bytes_max=16 * KIB)
-    lab, machine, error = during_a_defragmentation(limits)
+    lab, machine, error = during_a_defragmentation(limits, held_job=0)
     assert isinstance(error, Outrun)
     lab.elapse(0.1)
     assert len(machine.keyspaces.generations()) == 1
