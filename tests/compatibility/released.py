@@ -15,7 +15,14 @@ UNVERSIONED = "785a8b63"
 """The last release without a cluster version, repair, or full validation of Kubernetes objects."""
 UPGRADED_FROM = (UNVERSIONED, VERSION_0_2, RELEASED)
 """The releases whose Kubernetes clusters `make upgrade` opens."""
-CLUSTER_VERSIONS = {"a2ce839": 1, "785a8b63": 1, "dab65a95": 3, "2f216672": 4, "4b1300a6": 4}
+CLUSTER_VERSIONS = {
+    "a2ce839": 1,
+    "785a8b63": 1,
+    "dab65a95": 3,
+    "2f216672": 4,
+    "4b1300a6": 4,
+    "dcddc5ad": 5,
+}
 """The cluster version of the clusters that each release creates, which is its newest."""
 
 
