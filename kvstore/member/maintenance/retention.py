@@ -17,7 +17,7 @@ from kvstore.wal import WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
-_PATIENCE_S: Final = 300.0
+_SILENCE_S_MAX: Final = 300.0
 """How long a peer may be silent after a transfer. It may restart, and verify a large keyspace."""
 
 
@@ -138,7 +138,7 @@ class Retention:
                 peer not in consensus.membership.members
                 or (is_back and match >= max(hold.after, journal.first_index))
                 or (peer in consensus.linked and not consensus.is_leader)
-                or now - heard_at > _PATIENCE_S
+                or now - heard_at > _SILENCE_S_MAX
                 or max(match, hold.after) < journal.oldest_index
             ):
                 del self._holds[peer]

@@ -12,7 +12,8 @@ docstring cites. It defines:
 The programs in `known` and `tuning` are open: the search may be tuned on them. Those in `held_out`
 measure how well that carries over, so do not read or run them while tuning. `known` has twelve
 kinds that were tried on an earlier search. Of the other twelve, the eight whose module names have
-the lowest SHA-256 were held out, before any search had run on them.
+the lowest SHA-256 were held out, before any search had run on them. One of them no longer measures
+anything: the planner has a rule for `ids_from_the_wall_clock`.
 
 Those in `unseen` were written without knowledge of the search. Do not tune on them either.
 """
