@@ -88,6 +88,11 @@ class Member:
     def status(self) -> rpc_pb2.StatusResponse:
         return self.maintenance.Status(rpc_pb2.StatusRequest(), TIMEOUT_S)
 
+    def file_bytes(self) -> int:
+        """Return the size of the current data file. kvstore's `dbSize` leaves out its indexes."""
+        files = [*self.directory.glob("member/*/data.mdb"), *self.directory.glob("member/snap/db")]
+        return max(map(Path.stat, files), key=lambda status: status.st_mtime).st_size
+
     def write(self, transactions: Iterable[rpc_pb2.TxnRequest]) -> None:
         """Send transactions, four at a time."""
         pending: deque[Callable[[], object]] = deque()

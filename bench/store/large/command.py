@@ -77,7 +77,7 @@ def _run(run: Run) -> None:
     cluster = run.cluster
     cluster.first.flush()
     cluster.start()
-    run.report("MB of the file", cluster.first.status().dbSize / MB)
+    run.report("MB of the file", cluster.first.file_bytes() / MB)
     for _ in range(run.plan.members - 1):
         cluster.add_voter()
     for name, row in ROWS.items():

@@ -187,7 +187,7 @@ def defragment(run: Run) -> None:
     first = run.cluster.first
     with run.observed("defragmentation", under_puts=True):
         first.maintenance.Defragment(rpc_pb2.DefragmentRequest(), TIMEOUT_S)
-    run.report("defragmentation: MB of the file after it", first.status().dbSize / MB)
+    run.report("defragmentation: MB of the file after it", first.file_bytes() / MB)
 
 
 def leases(run: Run) -> None:
@@ -232,7 +232,7 @@ def growth(run: Run) -> None:
     large_keys = range(small.keys, small.keys + large.keys)
     rng = random.Random(0)
     first.write(large.transactions(large_keys))
-    sizes, written = [first.status().dbSize], 0
+    sizes, written = [first.file_bytes()], 0
     with run.observed("growth"):
         while len(sizes) < _TURNOVERS or written < _TURNOVERS * sizes[-1]:
             requests: list[rpc_pb2.TxnRequest] = []
@@ -243,7 +243,7 @@ def growth(run: Run) -> None:
             first.write(requests)
             first.compact()
             written += sum(request.ByteSize() for request in requests)
-            sizes.append(first.status().dbSize)
+            sizes.append(first.file_bytes())
             if sizes[-1] > _TURNOVERS * sizes[0]:
                 break  # or a file that grows with the writes would fill the disk
     run.report("growth: MB written", written / MB)
