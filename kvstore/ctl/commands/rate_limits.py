@@ -77,7 +77,7 @@ def remove(context: click.Context, name: str) -> None:
     "limit cap /crawler/ --prefix --keys 50000 --bytes 100MB",
 )
 @click.argument("name", metavar="USER|PREFIX")
-@click.option("--prefix", is_flag=True, help="Cap a prefix, whoever writes to it")
+@click.option("--prefix", is_flag=True, help="Cap a prefix for all users")
 @click.option("--leases", type=_COUNT, help="The user's leases, of those granted from now on")
 @click.option("--watchers", type=_COUNT, help="The user's watchers on each member")
 @click.option("--keys", type=_COUNT, help="The live keys under the prefix")

@@ -37,7 +37,7 @@ class Retention:
         self._holds: dict[MemberId, _Hold] = {}
         self._reading_for: set[MemberId] = set()
         self.is_trim_due = False
-        """Whether the last `trim` has kept entries for somebody, who may have advanced since."""
+        """Whether the last `trim` has kept entries for a reader, which may have advanced since."""
         self.backup_index: LogIndex | None = None
         """A continuous backup needs the entries after this one in memory."""
         self.copy_index: LogIndex | None = None
