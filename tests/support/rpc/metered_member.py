@@ -66,6 +66,8 @@ class MeteredMember(HotPath):
             while self._open_streams or self.socket.received:
                 assert self._failure is None, self._failure
                 self._record_step(cost, responses)
+                if path.endswith("/Compact") and self.member.machine.backend.needs_checkpoint:
+                    self.node.housekeeping.tick()  # nothing else starts the one that it waits for
                 self.scheduler.end_round()
                 await asyncio.sleep(0)
             await asyncio.sleep(0)  # writes the last responses
