@@ -39,7 +39,8 @@ _GARBAGE_MAX: Final = 1 << 17
 """Records that one round collects: 8 MB of memory."""
 _SCANNED_PER_LOADED: Final = 4
 """Scanning is cheaper, and on a saturated member each `read` waits for the event loop."""
-_LOADED_PAGES_MAX: Final = 512
+_LOADED_PAGES_MAX: Final = 4096
+"""Enough for several slices of deletes, which pause during each `read`."""
 _PLACE_BYTES: Final = len(encode_revision(0, 0))
 _START_BYTES: Final = HISTORY_BYTES + 6
 """The start of a record, up to the length of its key. The scan reads no more."""

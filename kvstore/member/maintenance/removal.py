@@ -86,7 +86,10 @@ class Remover:
             member.scheduler.later(delay_s, self._continue)
         else:
             member.metrics.removal_slices_ms.observe(1000 * (member.clock.monotonic() - started))
-            self._continue()
+            if removal.needs_read:  # at once: on a saturated member, each iteration is long
+                self._read(removal)
+            else:
+                self._continue()
         member.keyspace.changed()
 
     def _write_until(self, removal: Removal, deadline: float) -> None:
