@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from kvstore.local.supervision import StopRequest
+from kvstore.local.supervision import StopRequest, stop_signals
 from kvstore_kube.launcher import add_ons, nodes
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network
@@ -68,9 +68,13 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     supervisor = Supervisor(
         [program for program in programs if program.name not in without], directory
     )
-    stopping = StopRequest()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: stopping.set())
+    with stop_signals(signal.SIGINT, signal.SIGTERM) as stopping:
+        _run(supervisor, directory, addresses, count, stopping)
+
+
+def _run(
+    supervisor: Supervisor, directory: Path, addresses: Addresses, count: int, stopping: StopRequest
+) -> None:
     announcing = threading.Thread(
         target=_announce, args=(Readiness(directory, count), stopping), daemon=True, name="announce"
     )
