@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from kvstore.base.clock import SystemClock
 from kvstore.client import Compacted
 from kvstore.embed import Node, StartTimeout, WrongDirectory, make_cluster_of_one
 from tests.e2e.embed.processes import (
@@ -20,7 +21,7 @@ from tests.e2e.embed.processes import (
 pytestmark = pytest.mark.slow
 
 
-def test_a_lone_store_with_users_grows_and_then_moves_without_its_peers(hosts):
+def test_a_lone_store_with_users_grows_and_then_moves_without_its_peers(hosts, monkeypatch):
     root = {"user": "root", "password": "pw", "flags": ["--bcrypt-cost=4"]}
     first = hosts.directories[0]
 
@@ -36,10 +37,11 @@ def test_a_lone_store_with_users_grows_and_then_moves_without_its_peers(hosts):
         revision = lone.client.put("k", "alone").header.revision
         with pytest.raises(WrongDirectory, match="first close its nodes"):
             convert(0)
-    time.sleep(7)  # a leader disregards a younger mark
-    closed_s = time.monotonic() - granted_at
+    closed_s = 100 + time.monotonic() - granted_at
 
-    assert convert(0, only_if_lone=True).is_dir()
+    with monkeypatch.context() as later:
+        later.setattr(SystemClock, "unix", lambda _: time.time() + 100)
+        assert convert(0, only_if_lone=True).is_dir()
     assert convert(1, only_if_lone=True) is None
     waiting = hosts.open(0, peers=2, wait=False, voters=2, **root)
     with pytest.raises(StartTimeout, match=hosts.addresses[1]):
@@ -48,7 +50,7 @@ def test_a_lone_store_with_users_grows_and_then_moves_without_its_peers(hosts):
     second = hosts.open(1, peers=2, voters=2, **root)
     waiting.wait_ready()
     assert convert(0, only_if_lone=True) is None
-    assert second.client.time_to_live(lease).ttl_s <= 600 - closed_s + 2
+    assert 0 < second.client.time_to_live(lease).ttl_s <= 600 - closed_s + 2
     assert second.client.put("k", "together").header.revision == revision + 1
     assert second.client.get("k", revision=revision).value == b"alone"
 
