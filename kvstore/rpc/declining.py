@@ -20,7 +20,7 @@ from kvstore.rpc.call import DeclinableCall
 from kvstore.rpc.held_requests import Ended, HeldRequests
 from kvstore.rpc.steps import step_later
 
-_PATIENCE_S: Final = 5.0
+_READY_TIMEOUT_S: Final = 5.0
 """How long after its start, or after a new link to a peer, a member expects to become ready."""
 _DEADLINE_SHARE: Final = 0.5
 _BODIES_ARRIVE_S: Final = 0.05
@@ -72,7 +72,7 @@ class Declining:
         """Decline `call`. If the member becomes ready or cannot decline it, call `ended`."""
         member = self._member
         changed_at = max((self._started_at, *member.cluster.linked_since.values()))
-        wait_s = max(changed_at + _PATIENCE_S - member.clock.monotonic(), 0.0)
+        wait_s = max(changed_at + _READY_TIMEOUT_S - member.clock.monotonic(), 0.0)
         if call.timeout_s is not None:
             wait_s = min(wait_s, _DEADLINE_SHARE * call.timeout_s)
         call.defer()

@@ -27,7 +27,7 @@ from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
 from tests.support.readme import ROOT, blocks
 
 pytestmark = [pytest.mark.slow]
-PATIENCE_S = 60
+TIMEOUT_S = 60
 KVSTORECTL = (sys.executable, "-m", "kvstore.cli.control")
 GUIDE = "\n".join(
     block.text
@@ -61,13 +61,13 @@ on_both = pytest.mark.parametrize(
 
 @pytest.fixture
 def client(endpoint: str) -> Iterator[Client]:
-    with Client(endpoint).within(PATIENCE_S) as client:
+    with Client(endpoint).within(TIMEOUT_S) as client:
         client.delete(EVERYTHING)
         yield client
 
 
 def wait_for_queue(client: Client, length: int) -> None:
-    wait_until(lambda: client.range(prefix("q/")).count == length, PATIENCE_S, f"{length} entries")
+    wait_until(lambda: client.range(prefix("q/")).count == length, TIMEOUT_S, f"{length} entries")
 
 
 @contextmanager
@@ -94,7 +94,7 @@ def line_of(process: "subprocess.Popen[str]") -> str:
 def test_the_guide_runs(client: Client, endpoint: str) -> None:
     assert GUIDE.count("Client(") == GUIDE.count('Client("127.0.0.1:2379")')
     with running(sys.executable, "-c", GUIDE.replace("127.0.0.1:2379", endpoint)) as guide:
-        assert guide.communicate(timeout=PATIENCE_S) == (
+        assert guide.communicate(timeout=TIMEOUT_S) == (
             "busy\nlost\ntwo readers\ntwo permits\nleader: node1:8080\nmigrating\n[0, 1, 2]\n",
             "",
         )
@@ -119,7 +119,7 @@ def test_threads_lose_no_update_inside_a_namespace(client: Client) -> None:
 
 @on_both
 def test_a_barrier_passes_more_parties_than_a_transaction_has_operations(client: Client) -> None:
-    barrier = client.barrier("q", 130, ttl=PATIENCE_S, timeout=PATIENCE_S)
+    barrier = client.barrier("q", 130, ttl=TIMEOUT_S, timeout=TIMEOUT_S)
     with ThreadPoolExecutor(130) as pool:
         assert sorted(pool.map(lambda _: barrier.wait(), range(130))) == list(range(130))
 
@@ -133,7 +133,7 @@ def test_etcdctl_lock_excludes_readers_and_writers(client: Client, endpoint: str
         for lock in (shared.read(), shared.write()):
             with pytest.raises(WaitTimeout):
                 lock.acquire(timeout=0)
-        writer = client.lock("q", timeout=PATIENCE_S)
+        writer = client.lock("q", timeout=TIMEOUT_S)
         waiting = pool.submit(writer.acquire)
         wait_for_queue(client, 3)
         reader.release()
@@ -159,7 +159,7 @@ def test_etcdctl_elect_takes_part_in_an_election(client: Client, endpoint: str) 
             with pytest.raises(WaitTimeout):
                 election.campaign("python", timeout=0)
             rival.terminate()
-            election.campaign("python", timeout=PATIENCE_S)
+            election.campaign("python", timeout=TIMEOUT_S)
 
 
 @pytest.mark.parametrize("server", ["ours", pytest.param("etcd", marks=pytest.mark.etcd)])
@@ -178,9 +178,9 @@ def test_permission_on_the_name_is_enough(server: str, request: pytest.FixtureRe
         admin.role_grant_permission("ann", prefix("seen/"), "read")
         admin.auth_enable()
         with ThreadPoolExecutor() as pool:
-            barrier = client.barrier("q", 2, timeout=PATIENCE_S)
+            barrier = client.barrier("q", 2, timeout=TIMEOUT_S)
             assert sorted(pool.map(lambda _: barrier.wait(), range(2))) == [0, 1]
-            lock = client.lock("q", timeout=PATIENCE_S)
+            lock = client.lock("q", timeout=TIMEOUT_S)
             with client.lock("q") as first:
                 waiting = pool.submit(lock.acquire)
                 assert not first.wait_lost(0.2)
@@ -204,9 +204,9 @@ with client.lock("q", ttl=3, on_lost=lambda: print("told")) as lock:
     with running(*program(endpoint, source)) as holder:
         assert line_of(holder) == "held"
         holder.send_signal(signal.SIGSTOP)
-        with client.lock("q", timeout=PATIENCE_S):
+        with client.lock("q", timeout=TIMEOUT_S):
             holder.send_signal(signal.SIGCONT)
-            output, errors = holder.communicate("\n", PATIENCE_S)
+            output, errors = holder.communicate("\n", TIMEOUT_S)
     assert output == "told\n"
     assert "LockLost: lock 'q' was lost" in errors.splitlines()[-1]
     assert "AssertionError" not in errors
@@ -227,7 +227,7 @@ with client.lock("q", ttl=60) as lock:
     print(lock.wait_lost(60))
 """
     with running(*program(endpoint, source)) as parent:
-        assert parent.communicate(timeout=2 * PATIENCE_S)[0] == "7 True\nTrue\n"
+        assert parent.communicate(timeout=2 * TIMEOUT_S)[0] == "7 True\nTrue\n"
 
 
 @pytest.mark.parametrize("length", [1, 2], ids=["holding", "waiting"])
@@ -239,7 +239,7 @@ def test_ctrl_c_leaves_the_queue(client: Client, endpoint: str, length: int) -> 
     with running(*program(endpoint, source)) as process:
         wait_for_queue(client, length)
         process.send_signal(signal.SIGINT)
-        assert process.communicate(timeout=PATIENCE_S)[1].endswith("KeyboardInterrupt\n")
+        assert process.communicate(timeout=TIMEOUT_S)[1].endswith("KeyboardInterrupt\n")
     assert client.range(prefix("q/")).count == length - 1
 
 
@@ -280,7 +280,7 @@ def test_a_waiting_thread_is_woken(client: Client, endpoint: str, error: type[Ex
         else:
             other.close()
         with pytest.raises(error):
-            waiting.result(PATIENCE_S)
+            waiting.result(TIMEOUT_S)
         assert client.range(prefix("q/")).count == 1
 
 
@@ -289,7 +289,7 @@ def test_kvstorectl_fails_if_its_lock_was_lost(client: Client, endpoint: str) ->
     for child in ((), ("sh", "-c", "echo $ETCD_LOCK_KEY; read line")):
         with running(*command, *child) as holder:
             assert client.delete(line_of(holder)).deleted == 1
-            assert holder.communicate("\n", PATIENCE_S)[1].startswith("Error: session expired\n")
+            assert holder.communicate("\n", TIMEOUT_S)[1].startswith("Error: session expired\n")
             assert holder.returncode == 1
 
 
@@ -306,4 +306,4 @@ with client.lock("inherited", ttl=60) as lock:
     os.wait()
 """
     with running(*program(endpoint, source)) as parent:
-        assert "forked from" in parent.communicate(timeout=2 * PATIENCE_S)[0]
+        assert "forked from" in parent.communicate(timeout=2 * TIMEOUT_S)[0]

@@ -176,9 +176,9 @@ def test_the_certificate_is_from_another_ca(
     context, stranger = certificates
     with listening("hangs up", context) as address:
         flags = ("--endpoints", f"https://{address}", "--cacert", str(stranger))
-        patience = ("--command-timeout", "5s", "--dial-timeout", "5s")
+        timeouts = ("--command-timeout", "5s", "--dial-timeout", "5s")
         seen = shell.seen_at_terminal(
-            example(name, address, *flags, *patience),
+            example(name, address, *flags, *timeouts),
             INPUT.get(name, ""),
             ends="SIGTERM",
             after_s=TIMEOUT_S,

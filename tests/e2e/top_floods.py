@@ -29,7 +29,7 @@ HOARDED_LEASES = 16_000
 """Enough to fill the quota. A slow machine needs longer than `HEAVY_FLOOD_S` for them."""
 JSON_BODY = json.dumps({"key": b64encode(b"j").decode(), "unknown": [{}] * 100_000}).encode()
 """Encoded once: that holds the GIL, which the polite user's threads need too."""
-PATIENCE_S = 3
+TIMEOUT_S = 3
 """The polite user's timeout, and the TTL of its lease."""
 SMALL_QUOTA = ("--quota-backend-bytes=2000000", "--auto-compaction-retention=10s")
 """The keys for the lists take three quarters of it."""
@@ -56,16 +56,16 @@ class User:
         self._kv.Put(rpc_pb2.PutRequest(key=b"polite"), metadata=self._token)
 
     def grant(self) -> int:
-        request = rpc_pb2.LeaseGrantRequest(TTL=PATIENCE_S)
-        return self._leases.LeaseGrant(request, PATIENCE_S, self._token).ID
+        request = rpc_pb2.LeaseGrantRequest(TTL=TIMEOUT_S)
+        return self._leases.LeaseGrant(request, TIMEOUT_S, self._token).ID
 
     def renew(self, lease: int) -> bool:
         requests = iter([rpc_pb2.LeaseKeepAliveRequest(ID=lease)])
-        return next(self._leases.LeaseKeepAlive(requests, PATIENCE_S, self._token)).TTL > 0
+        return next(self._leases.LeaseKeepAlive(requests, TIMEOUT_S, self._token)).TTL > 0
 
     def use_every_service(self) -> None:
-        options = {"timeout": PATIENCE_S, "metadata": self._token}
-        self._auth.Authenticate(self._login, PATIENCE_S)
+        options = {"timeout": TIMEOUT_S, "metadata": self._token}
+        self._auth.Authenticate(self._login, TIMEOUT_S)
         create = rpc_pb2.WatchRequest(create_request={"key": b"polite"})
         stream = rpc_pb2_grpc.WatchStub(self.channel).Watch(iter([create]), 60, self._token)
         next(stream)

@@ -20,7 +20,7 @@ from tests.support.clients.any_rpc import AnyRpc
 from tests.support.clusters.etcd import etcd_tool
 
 GO_PROGRAM = os.environ.get("KVSTORE_GO_CONCURRENCY", "")
-PATIENCE_S = 60
+TIMEOUT_S = 60
 TURN_S = 0.005
 _LOCK, _ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
 
@@ -54,7 +54,7 @@ class Process:
         self.popen.__exit__(None, None, None)
 
     def line(self) -> str:
-        return self._lines.get(timeout=PATIENCE_S)
+        return self._lines.get(timeout=TIMEOUT_S)
 
     def _read(self) -> None:
         for line in self.popen.stdout:
@@ -91,7 +91,7 @@ class Go(Rival):
         with self.start("hold", self.kind, name) as process:
             yield process.has_printed
             process.popen.stdin.close()
-            assert process.popen.wait(PATIENCE_S) == 0
+            assert process.popen.wait(TIMEOUT_S) == 0
 
     def contend(self, name: str, log: Path, count: int) -> None:
         self.run("contend", self.kind, name, str(log), str(count))
@@ -139,7 +139,7 @@ class Etcdctl(Rival):
         with self._start(*arguments) as process:
             yield process
             process.popen.send_signal(signal.SIGTERM)
-            assert process.popen.wait(PATIENCE_S) == 0
+            assert process.popen.wait(TIMEOUT_S) == 0
 
     def _start(self, *arguments: str) -> Process:
         return Process(etcd_tool("etcdctl"), f"--endpoints={self.endpoint}", *arguments)
@@ -157,7 +157,7 @@ class Service(Rival):
             acquired = pool.submit(self._acquire, rpc, name, lease)
             acquired.add_done_callback(lambda _: is_held.set())
             yield is_held
-            self._release(rpc, acquired.result(PATIENCE_S))
+            self._release(rpc, acquired.result(TIMEOUT_S))
 
     def contend(self, name: str, log: Path, count: int) -> None:
         with self._session() as (client, rpc, lease):
@@ -177,7 +177,7 @@ class Service(Rival):
     def _session(self) -> Iterator[tuple[Client, AnyRpc, int]]:
         with (
             Client(self.endpoint) as client,
-            client.lease(PATIENCE_S) as lease,
+            client.lease(TIMEOUT_S) as lease,
             contextlib.closing(AnyRpc(self.endpoint)) as rpc,
         ):
             yield client, rpc, lease.lease_id
@@ -199,6 +199,6 @@ class Service(Rival):
 
 
 def _call(rpc: AnyRpc, path: str, request: Message) -> Message:
-    result = rpc.call(path, request, timeout_s=PATIENCE_S)
+    result = rpc.call(path, request, timeout_s=TIMEOUT_S)
     assert result.message is not None, result
     return result.message

@@ -17,7 +17,7 @@ from kvstore.client import AsyncClient, Client, Transaction, prefix
 from kvstore.testing import KVSTORED, Cluster, etcd, wait_until
 from tests.interop.rivals import (
     GO_PROGRAM,
-    PATIENCE_S,
+    TIMEOUT_S,
     Etcdctl,
     Go,
     Rival,
@@ -68,7 +68,7 @@ def rival_of(cluster: Cluster, rival_class: type[Rival], recipe: str) -> Rival:
 
 
 @contextlib.contextmanager
-def held(client: Client, recipe: str, name: str, timeout: float = PATIENCE_S) -> Iterator[int]:
+def held(client: Client, recipe: str, name: str, timeout: float = TIMEOUT_S) -> Iterator[int]:
     """Hold one of our recipes, and yield the token."""
     if recipe == "election":
         with client.election(name) as election:
@@ -86,7 +86,7 @@ def held(client: Client, recipe: str, name: str, timeout: float = PATIENCE_S) ->
 def wait_for_contenders(client: Client, name: str, count: int) -> None:
     wait_until(
         lambda: client.range(prefix(f"{name}/")).count == count,
-        timeout_s=PATIENCE_S,
+        timeout_s=TIMEOUT_S,
         what=f"{count} contenders",
     )
 
@@ -102,7 +102,7 @@ def test_a_rival_waits_for_us(
             wait_for_contenders(client, name, 2)
             assert not theirs.wait(GRACE_S)
             ours.close()
-            assert theirs.wait(PATIENCE_S)
+            assert theirs.wait(TIMEOUT_S)
 
 
 @every_rival
@@ -116,11 +116,11 @@ def test_we_wait_for_a_rival(
 
     with ThreadPoolExecutor() as pool:
         with rival_of(cluster, rival_class, recipe).hold(name) as theirs:
-            assert theirs.wait(PATIENCE_S)
+            assert theirs.wait(TIMEOUT_S)
             (holder,) = client.range(prefix(f"{name}/")).kvs
             with pytest.raises(TimeoutError):
                 acquire(GRACE_S)
-            token = pool.submit(acquire, PATIENCE_S)
+            token = pool.submit(acquire, TIMEOUT_S)
             wait_for_contenders(client, name, 2)
             assert not token.done()
         assert token.result() > holder.create_revision
@@ -138,7 +138,7 @@ def test_a_rival_waits_for_the_older_reader_too(
             newer.close()
             assert not theirs.wait(GRACE_S)
             older.close()
-            assert theirs.wait(PATIENCE_S)
+            assert theirs.wait(TIMEOUT_S)
 
 
 @every_recipe
@@ -202,7 +202,7 @@ def test_observers_of_each_kind_see_the_leaders_of_the_other(
         with rival.hold(name) as is_elected:
             wait_for_contenders(client, name, 2)
             election.resign()
-            assert is_elected.wait(PATIENCE_S)
+            assert is_elected.wait(TIMEOUT_S)
             both_see(rival.who)
             assert election.leader().value.decode() == rival.who
         election.campaign("last")
@@ -218,7 +218,7 @@ def test_we_observe_what_go_proclaims(cluster: Cluster, client: Client, name: st
         go.popen.stdin.write("proclaimed\n")
         assert next(leaders).value == b"proclaimed"
         go.popen.stdin.close()
-        assert go.popen.wait(PATIENCE_S) == 0
+        assert go.popen.wait(TIMEOUT_S) == 0
 
 
 def test_transact_and_the_stm_of_go_lose_no_update(
@@ -241,7 +241,7 @@ def test_transact_and_the_stm_of_go_lose_no_update(
     with ThreadPoolExecutor() as pool:
         go = pool.submit(Go(cluster.endpoints[1], "").run, "transfer", f"{name}-", str(theirs))
         while not go.done():
-            client.within(PATIENCE_S).transact(transfer)
+            client.within(TIMEOUT_S).transact(transfer)
             ours += 1
         go.result()
 

@@ -17,7 +17,7 @@ from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
 from kvstore.raft.consensus import Membership
 from kvstore.server.lifecycle.requester import Join, on_removal
 
-PATIENCE_S: Final = 5.0
+MISTAKE_TIMEOUT_S: Final = 5.0
 """How long a mistake in the configuration must show before it ends the process."""
 LISTEN_S: Final = 2.0
 """A member that runs dials an absent peer within this time."""
@@ -78,7 +78,7 @@ class Mistakes:
         recent = {
             url: result
             for url, (at, result) in sorted(self._recent.items())
-            if now - at <= 2 * PATIENCE_S
+            if now - at <= 2 * MISTAKE_TIMEOUT_S
         }
         responses = _responses(recent)
         why = self._rejection(recent) or _two_clusters(responses) or self._deadlock(responses)
@@ -86,7 +86,7 @@ class Mistakes:
             self._since = None
         elif self._since is None:
             self._since = now
-        elif now - self._since >= PATIENCE_S:
+        elif now - self._since >= MISTAKE_TIMEOUT_S:
             return Refuse(why)
         return None
 
@@ -266,7 +266,7 @@ class Leaderless:
         leaders = {url: got for url, got in _responses(survey).items() if got.is_confirmed}
         if foreign := _foreign(self._cluster, leaders):
             self._foreign_since = now if self._foreign_since is None else self._foreign_since
-            is_final = now - self._foreign_since >= PATIENCE_S
+            is_final = now - self._foreign_since >= MISTAKE_TIMEOUT_S
             return ForeignDataDirectory(foreign.why) if is_final else None
         self._foreign_since = None
         refusal = self._mistakes.refusal(survey, now)

@@ -21,7 +21,7 @@ from kvstore.member.repair.place import (
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.lifecycle.asking import ask_peers, peer_urls_by_flags
 from kvstore.server.lifecycle.place_file import PlaceFile
-from kvstore.server.lifecycle.requester import PATIENCE_S
+from kvstore.server.lifecycle.requester import OBSTACLE_TIMEOUT_S
 from kvstore.transport.discovery import ContextFor
 from kvstore.transport.transport import PeerTransport
 
@@ -60,7 +60,7 @@ class Isolation:
             finding = _RUNS_ELSEWHERE
         if finding != self._finding[0]:
             self._finding = (finding, now)
-        return finding if now - self._finding[1] >= PATIENCE_S else ""
+        return finding if now - self._finding[1] >= OBSTACLE_TIMEOUT_S else ""
 
 
 class DuplicateGuard:

@@ -33,7 +33,7 @@ from kvstore.raft.consensus import Membership
 
 REPAIRABLE: Final = (CorruptWal, CorruptKeyspace, DamagedDataDirectory, DataLost)
 """Failures that prove this member's own data wrong. An I/O error or `Diverged` does not."""
-PATIENCE_S: Final = 15.0
+OBSTACLE_TIMEOUT_S: Final = 15.0
 """How long an obstacle must last to be final. A dead peer's link times out well before."""
 _DNS_CACHE_S: Final = 30.0
 """How long peers may still dial a host name's old address, as after a pod's restart."""
@@ -220,7 +220,7 @@ class Requester:
         if obstacle:
             if obstacle != self._obstacle[0]:
                 self._obstacle = (obstacle, now)
-            is_final = now - self._obstacle[1] >= self._patience_s(obstacle)
+            is_final = now - self._obstacle[1] >= self._timeout_s(obstacle)
             return GiveUp(obstacle) if is_final else Wait(_PAUSE_S / 2)
         self._obstacle = ("", now)
         if leader is None:
@@ -232,11 +232,11 @@ class Requester:
             return Wait(_PAUSE_S, f"{why}. {_NO_QUORUM}")
         return self._follow(leader)
 
-    def _patience_s(self, obstacle: str) -> float:
+    def _timeout_s(self, obstacle: str) -> float:
         if obstacle != _ELSEWHERE:
-            return PATIENCE_S
+            return OBSTACLE_TIMEOUT_S
         has_host_name = not all(url(text).has_bindable_host for text in self.request.peer_urls)
-        return PATIENCE_S + _DNS_CACHE_S if has_host_name else PATIENCE_S
+        return OBSTACLE_TIMEOUT_S + _DNS_CACHE_S if has_host_name else OBSTACLE_TIMEOUT_S
 
     def _best_offer(self, responses: Sequence[Response]) -> Response | None:
         """Prefer the leader, which keeps its log for the time of the transfer."""

@@ -23,7 +23,7 @@ from tests.simulation.everything.troubles import Troubles
 from tests.simulation.everything.usage import measure_now_and_then
 from tests.simulation.members.calls import Wire
 
-_PATIENCE_S = 90.0
+_TIMEOUT_S = 90.0
 _RETRY_S = 0.5
 _PUBLIC = auth_pb2.Permission(
     permType=auth_pb2.Permission.READWRITE, key=b"public/", range_end=prefix_end(b"public/")
@@ -134,7 +134,7 @@ class Site:
         self, holds: Callable[[], Awaitable[object]], otherwise: str, *, every_s: float = _RETRY_S
     ):
         """Repeat `holds` until its result is true, and return that."""
-        end = self.sim.now + _PATIENCE_S
+        end = self.sim.now + _TIMEOUT_S
         while not (result := await holds()):
             if self.sim.now > end:
                 self.oracle.fail("an_intact_majority_serves", otherwise)

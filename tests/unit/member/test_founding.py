@@ -11,7 +11,7 @@ from kvstore.member.config import PeersConfig
 from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.raft.consensus import Membership
 from kvstore.server.lifecycle.candidate import (
-    PATIENCE_S,
+    MISTAKE_TIMEOUT_S,
     Candidate,
     Enter,
     Leaderless,
@@ -66,7 +66,7 @@ class Nodes(dict):
 
     def outcome(self, url: str):
         """Return the first step that is no wait, or else the last of many."""
-        for _ in range(int(8 * PATIENCE_S)):
+        for _ in range(int(8 * MISTAKE_TIMEOUT_S)):
             if not isinstance(step := self.step(url), WaitFor):
                 break
         return step
@@ -193,7 +193,7 @@ def test_a_directory_with_a_new_list_starts_only_if_the_peers_are_of_no_other_cl
 )
 def test_a_member_without_a_leader_stops_only_for_a_cause(result, own, has_met, expected) -> None:
     period = Leaderless(PeersConfig(url=A, listed=(A, B, C)), CLUSTER, own)
-    for now in range(int(2 * PATIENCE_S)):
+    for now in range(int(2 * MISTAKE_TIMEOUT_S)):
         failure = period.failure({B: result, C: result}, now, has_met=has_met)
     assert type(failure) is expected
 

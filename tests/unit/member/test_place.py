@@ -15,7 +15,7 @@ from kvstore.member.repair.place import Label, is_in_place, must_be_dialed
 from kvstore.raft.consensus import Membership
 from kvstore.server.lifecycle.duplicates import Isolation
 from kvstore.server.lifecycle.place_file import PlaceFile
-from kvstore.server.lifecycle.requester import PATIENCE_S, GiveUp, Requester, Store, Wait
+from kvstore.server.lifecycle.requester import OBSTACLE_TIMEOUT_S, GiveUp, Requester, Store, Wait
 from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.simulation.machine import CLUSTER
 from tests.unit.member.test_repair import NEW, RepairLab, replacing
@@ -125,13 +125,13 @@ def test_a_copy_that_is_linked_to_a_follower_does_not_block_the_process_at_the_u
 def test_when_a_process_without_links_stops(has_foreign_flags, seen, stops) -> None:
     isolation = Isolation(has_foreign_flags=has_foreign_flags)
     assert not isolation.why_to_stop([seen], 100.0)
-    assert bool(isolation.why_to_stop([seen], 100.0 + PATIENCE_S)) == stops
+    assert bool(isolation.why_to_stop([seen], 100.0 + OBSTACLE_TIMEOUT_S)) == stops
 
 
 def test_the_link_of_a_dead_predecessor_stops_nobody() -> None:
     isolation = Isolation(has_foreign_flags=False)
     for now, verdict in enumerate((Verdict.CONNECTED, Verdict.ABSENT, Verdict.CONNECTED)):
-        assert not isolation.why_to_stop([response(verdict)], now * PATIENCE_S)
+        assert not isolation.why_to_stop([response(verdict)], now * OBSTACLE_TIMEOUT_S)
 
 
 def test_a_directory_is_a_copy_until_it_is_dialed_where_it_is(tmp_path: Path) -> None:

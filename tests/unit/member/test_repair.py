@@ -14,7 +14,7 @@ from kvstore.member.changes import Change, ChangeKind, changed
 from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.raft.consensus import Membership
 from kvstore.server.lifecycle.requester import (
-    PATIENCE_S,
+    OBSTACLE_TIMEOUT_S,
     GiveUp,
     Requester,
     Store,
@@ -369,7 +369,7 @@ def test_an_unreadable_member_without_a_leader_exits_so_that_it_can_read_again()
     requester = Requester(request, KeyspaceUnreadable(), SeededEntropy(Random(1)))
 
     assert isinstance(requester.step([], 0.0), Wait)
-    step = requester.step([], PATIENCE_S)
+    step = requester.step([], OBSTACLE_TIMEOUT_S)
     assert isinstance(step, GiveUp)
     assert not step.is_removed
     assert not step.is_duplicate

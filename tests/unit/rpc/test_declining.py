@@ -27,7 +27,7 @@ from tests.support.simulated.member_lab import MemberLab
 from tests.unit.member.test_recovery import added_member
 from tests.unit.rpc.test_readiness import PUT, STALE_READ, restarted_without_peers
 
-PAST_THE_PATIENCE_S = 5.1
+PAST_THE_TIMEOUT_S = 5.1
 KV_PUT, KV_RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 
 
@@ -80,7 +80,7 @@ class PlainClient:
 
 def cut_off_for_long() -> tuple[MemberLab, Machine, PlainClient]:
     lab, alone = restarted_without_peers()
-    lab.elapse(PAST_THE_PATIENCE_S)
+    lab.elapse(PAST_THE_TIMEOUT_S)
     return lab, alone, PlainClient(alone)
 
 

@@ -166,7 +166,7 @@ def test_a_duplicate_never_asks_again_and_starts_anew_with_the_right_name(
         ).encode()
 
     monkeypatch.setattr("kvstore.server.lifecycle.asking.ask_for_repair", respond)
-    monkeypatch.setattr("kvstore.server.lifecycle.requester.PATIENCE_S", 0.0)
+    monkeypatch.setattr("kvstore.server.lifecycle.requester.OBSTACLE_TIMEOUT_S", 0.0)
     config = as_member(tmp_path, "b")
     with pytest.raises(DataLost) as lost:
         asyncio.run(check_first_start(config, lambda _: None))
