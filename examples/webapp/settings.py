@@ -11,7 +11,8 @@ NODE: dict[str, Any] = {
     "address": os.environ.get("APP_ADDRESS"),
     "peers": os.environ.get("APP_PEERS", ""),
     "secret": os.environ.get("APP_SECRET"),
-    "flags": os.environ.get("APP_FLAGS", "").split(),
+    # Near the quota, give up history before a write is refused.
+    "flags": ["--auto-compaction-early", *os.environ.get("APP_FLAGS", "").split()],
     "defer_options": True,  # a release may change them while the previous one still runs
 }
 

@@ -23,6 +23,7 @@ _FLAG = re.compile(r"--[a-z][a-z0-9-]*(=[^\0]*)?")
 _DEFAULT_FLAGS = (
     "--auto-compaction-retention=1h",
     "--auto-compaction-unattended",
+    "--auto-compaction-early=false",  # a program may rely on all the history that fits
     "--auto-defrag-threshold-megabytes=64",
     "--enable-ui",
     # Any page that a developer visits can send requests to a client address on loopback.

@@ -18,7 +18,9 @@ class AutoCompactionConfig:
     retention: float = 0.0
     """Seconds, or a number of revisions."""
     is_unattended: bool = False
-    """Whether to compact from the start, and early near the quota, and to clear NOSPACE."""
+    """Whether to compact from the start, and to make room and clear NOSPACE."""
+    is_early: bool = True
+    """Whether an unattended member makes room near the quota, or only after NOSPACE."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

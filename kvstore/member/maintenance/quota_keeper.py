@@ -74,6 +74,8 @@ class QuotaKeeper:
             self._clear(alarms[0][0])
 
     def _due_round(self, *, has_alarm: bool) -> _Round | None:
+        if not (has_alarm or self._config.is_early):
+            return None
         keyspace, quota = self._member.keyspace, self._quota_bytes
         estimate = keyspace.live_bytes
         self._lowest_bytes = min(self._lowest_bytes, estimate)

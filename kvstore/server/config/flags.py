@@ -176,7 +176,8 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
             sets="limits.txn_ops_max"),
         Flag("rate-limit-time", "false",
             "Let a user's limit of N requests per second also limit them to N percent of the"
-            " member's time. Not in etcd.", boolean, sets="limits.rate_limits_bound_time"),
+            " member's time, and bound their logins. Not in etcd.", boolean,
+            sets="limits.rate_limits_bound_time"),
         Flag("max-request-bytes", "1572864",
             "Maximum size of a client request, in bytes.", natural),
         Flag("max-concurrent-streams", "4294967295",
@@ -260,6 +261,9 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag("auto-compaction-unattended", "false",
             "Compact from the start, and within the retention when near the quota; clear NOSPACE"
             " when there is room. Not in etcd.", boolean),
+        Flag("auto-compaction-early", "true",
+            "If false, an unattended member keeps its whole retention until the quota refuses a"
+            " write. Not in etcd.", boolean),
         Flag("compaction-batch-limit", "1000",
             "Maximum number of revisions removed in one step of a compaction.", natural,
             aliases=("experimental-compaction-batch-limit",)),

@@ -477,11 +477,13 @@ def _bcrypt_cost(values: parser.FlagValues) -> int:
 
 def _auto_compaction(values: parser.FlagValues) -> AutoCompactionConfig:
     text = values.text("auto-compaction-retention")
-    kept, is_unattended = flags.retention(text), values.boolean("auto-compaction-unattended")
-    if values.text("auto-compaction-mode") == "revision":
-        return AutoCompactionConfig(mode="revision", retention=kept, is_unattended=is_unattended)
-    kept_s = kept * _HOUR_S if text.isdecimal() else kept
-    return AutoCompactionConfig(retention=kept_s, is_unattended=is_unattended)
+    kept, is_periodic = flags.retention(text), values.text("auto-compaction-mode") != "revision"
+    return AutoCompactionConfig(
+        mode="periodic" if is_periodic else "revision",
+        retention=kept * _HOUR_S if is_periodic and text.isdecimal() else kept,
+        is_unattended=values.boolean("auto-compaction-unattended"),
+        is_early=values.boolean("auto-compaction-early"),
+    )
 
 
 def _limits(values: parser.FlagValues) -> Limits:

@@ -105,6 +105,8 @@ def test_compaction_and_defragmentation_are_on_unless_a_flag_says_otherwise(tmp_
     default = configured(tmp_path)
     assert default.auto_compaction.retention == 3600
     assert default.auto_compaction.is_unattended
+    assert not default.auto_compaction.is_early
+    assert configured(tmp_path, flags=["--auto-compaction-early"]).auto_compaction.is_early
     assert default.auto_defragmentation_bytes > 0
     changed = configured(tmp_path, flags=["--auto-compaction-retention=0"])
     assert changed.auto_compaction.retention == 0

@@ -14,11 +14,11 @@ QUOTA = 200_000
 
 
 class Store:
-    def __init__(self, members: int = 1, *, retention: float = 3600, is_unattended: bool = True):
+    def __init__(self, members: int = 1, **options):
         self.lab = MemberLab(members, Limits(quota_bytes=QUOTA, request_bytes_max=QUOTA // 2))
         self.keyspace = self.lab.leader().node.member.keyspace
         self.entry = self.lab.follower() if members > 1 else self.lab.leader()
-        config = AutoCompactionConfig(retention=retention, is_unattended=is_unattended)
+        config = AutoCompactionConfig(**{"retention": 3600, "is_unattended": True} | options)
         for machine in self.lab.machines:
             machine.node._quota_keeper = QuotaKeeper(machine.node.member, config)
 
@@ -58,6 +58,14 @@ def test_a_store_with_much_live_data_keeps_some_history():
         assert store.accepts(0.5)
         kept.append(store.keyspace.revision - store.keyspace.compact_revision)
     assert min(kept[20:]) >= 3
+
+
+def test_without_early_compaction_history_stays_until_a_write_is_refused():
+    store = Store(is_early=False)
+    while store.accepts(4):
+        assert store.keyspace.compact_revision == -1
+    store.lab.elapse(2.0)
+    assert store.accepts(4)
 
 
 def test_the_alarm_of_a_follower_lasts_until_keys_are_deleted():
