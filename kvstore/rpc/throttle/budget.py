@@ -139,13 +139,13 @@ class Budget:
         Raises:
             RateLimited: the user's waiting requests take too much.
         """
-        if self._is_full():
+        if self.is_full():
             raise RateLimited
         self._held_bytes += size_bytes + HELD_OVERHEAD_BYTES
 
     def make_room(self) -> None:
         """Let the oldest waiters proceed, free of charge, until `hold` refuses nothing."""
-        while self._is_full():
+        while self.is_full():
             waiter = self._pop()
             run_step(waiter.proceed, waiter.failed)
             self._requests.tokens = max(self._requests.tokens, 0.0)
@@ -164,7 +164,8 @@ class Budget:
         while self.has_waiters:
             self._pop().failed(error)
 
-    def _is_full(self) -> bool:
+    def is_full(self) -> bool:
+        """Whether `hold` would refuse."""
         # A stream that has closed leaves its waiter behind.
         return self._held_bytes + len(self._overdue) * HELD_OVERHEAD_BYTES >= HELD_BYTES_MAX
 

@@ -1,7 +1,7 @@
 """Decides whether a call of a limited user proceeds, waits or fails."""
 
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from kvstore.base.errors import RateLimited, RpcError
 from kvstore.base.fair_queue import Requester
@@ -26,6 +26,13 @@ _RELEASE_BYTES_MAX: Final = 8 * KIB
 """A release passes a debt of bytes, so a longer request is none."""
 
 
+class _Request(NamedTuple):
+    user: str
+    call: UnaryCall
+    size_bytes: int
+    serve: Step
+
+
 class Throttle:
     """The budgets of a member."""
 
@@ -39,7 +46,8 @@ class Throttle:
         self._releases: dict[str, Budget] = {}
         """Both are apart from `budgets`: a user in debt must keep its leases and free its locks."""
         self._limits: dict[str, RateLimit] = {}
-        if member.config.limits.rate_limits_bound_time:
+        self._bounds_time = member.config.limits.rate_limits_bound_time
+        if self._bounds_time:
             accounting.on_spent = self._spent
         self.tick()
 
@@ -87,16 +95,24 @@ class Throttle:
         if budget is None:
             handle(call, raw)
             return
-        queue: Budget | None = budget
-        if not budget.is_available and self._is_release(path, raw):
-            queue = self._releases.get(user)
-        self._pass(
-            user, queue, call, len(raw), partial(self._serve, budget, path, handle, call, raw)
-        )
+        serve = partial(self._serve, budget, path, handle, call, raw)
+        request = _Request(user, call, len(raw), serve)
+        if budget.is_available or not self._is_release(path, raw):
+            self._pass(request, budget)
+            return
+        # A release keeps its place among the user's requests, until another would be refused.
+        releases = self._releases.get(user)
+        bypass = partial(self._pass, request, releases)
+        is_next = not budget.has_waiters and (releases is None or releases.is_available)
+        if is_next or budget.is_full():
+            bypass()
+        else:
+            self._pass(request, budget, overdue=bypass)
 
     def admit_login(self, user: str, call: UnaryCall, issue: Step) -> None:
         """Call `issue` when a user, whose password is verified, may have another token."""
-        self._pass(user, self._logins.get(user), call, 0, issue)
+        logins = self._logins.get(user) if self._bounds_time else None
+        self._pass(_Request(user, call, 0, issue), logins)
 
     def admit_body(self, meter: Meter) -> Requester:
         """Return in whose turns a long JSON body is parsed.
@@ -125,10 +141,12 @@ class Throttle:
             return deletes_leased_key(self._member.keyspace, path, raw)
         return limit is Limit.RELEASE
 
-    def _pass(
-        self, user: str, budget: Budget | None, call: UnaryCall, size_bytes: int, serve: Step
-    ) -> None:
-        """Take one request from `budget`, now or after a wait, and call `serve`."""
+    def _pass(self, request: _Request, budget: Budget | None, overdue: Step | None = None) -> None:
+        """Take one request from `budget`, now or after a wait, and serve it.
+
+        If the wait takes too long, `overdue` is called in place of a refusal.
+        """
+        user, call, size_bytes, serve = request
         if budget is None or budget.is_available:
             if budget is not None:
                 budget.take(1, 0)
@@ -145,6 +163,9 @@ class Throttle:
         def failed(error: RpcError) -> None:
             queue.drop(size_bytes)
             if call.is_open and isinstance(error, RateLimited):
+                if overdue is not None:
+                    run_step(overdue, partial(fail_call, call))
+                    return
                 accounting.count_refused(user, call.origin)
             fail_call(call, error)
 

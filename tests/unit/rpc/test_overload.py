@@ -10,7 +10,8 @@ from kvstore.base.limits import KIB, MIB, Limits
 from kvstore.member.keyspace import CLIENT_READERS_MAX
 from kvstore.rpc.call import StreamMethod
 from kvstore.rpc.step_queue import QUEUED_MAX
-from kvstore.rpc.throttle.budget import HELD_BYTES_MAX
+from kvstore.rpc.throttle.budget import HELD_BYTES_MAX, WAIT_S_MAX
+from kvstore.rpc.throttle.methods import SIDE_RATE_MIN
 from kvstore.wire.meters import Meter
 from kvstore.wire.origin import Origin
 from kvstore.wire.pb import rate_limits_pb2, rpc_pb2, v3lock_pb2, versions_pb2
@@ -183,11 +184,22 @@ def test_a_full_queue_of_releases_lets_the_oldest_pass_and_refuses_none():
     calls = [FakeUnaryCall(user.metadata) for _ in range(HELD_BYTES_MAX // len(unlock))]
     for call in calls:
         user.machine.methods["/v3lockpb.Lock/Unlock"].handle(call, unlock)
-    user.lab.elapse(1.0)
+    user.lab.elapse(WAIT_S_MAX + 1.0)
 
     served = [call.status for call in calls if call.status is not None]
     assert 400 < len(served) < 600, "the others still wait"
-    assert {call.status for call in calls[: len(served)]} == {OK}
+    assert set(served) == {OK}
+
+
+def test_a_limit_that_bounds_time_also_bounds_logins():
+    user = LimitedUser(rate_limits_bound_time=True)
+    login = rpc_pb2.AuthenticateRequest(name="u", password="p").SerializeToString()
+    calls = [FakeUnaryCall() for _ in range(5 * SIDE_RATE_MIN)]
+    for call in calls:
+        user.machine.methods["/etcdserverpb.Auth/Authenticate"].handle(call, login)
+    user.lab.elapse(WAIT_S_MAX + 1.0)
+
+    assert [call.status for call in calls].count(OK) == pytest.approx(4 * SIDE_RATE_MIN, abs=5)
 
 
 @needs_fast_paths

@@ -318,7 +318,20 @@ async def test_a_user_in_debt_releases_what_it_holds(root, noisy, polite):
 
 
 @with_users
-async def test_floods_of_releases_and_logins_are_slowed_apart_from_each_other(root, noisy, polite):
+async def test_a_release_keeps_its_place_among_waiting_writes(root, noisy, polite):
+    lease = (await noisy.grant(600)).lease_id
+    await noisy.put("k", "v", lease=lease)
+    await limit(root, requests_per_s=2)
+
+    puts = [noisy.put("k", "v", lease=lease) for _ in range(5)]
+    _, results = await timed(*puts[:4], noisy.delete("k"), puts[4])
+
+    revisions = [result.header.revision for result in results]
+    assert revisions == sorted(revisions)
+
+
+@with_users
+async def test_a_flood_of_releases_is_slowed_and_logins_are_not(root, noisy, polite):
     await limit(root, requests_per_s=1)
     unlock = Call("/v3lockpb.Lock/Unlock", v3lock_pb2.UnlockRequest(key=b"k"), Empty, str)
     request = rpc_pb2.AuthenticateRequest(name="noisy", password="secret")
@@ -329,4 +342,4 @@ async def test_floods_of_releases_and_logins_are_slowed_apart_from_each_other(ro
     )
 
     assert (refusals(unlocks), seconds > budget.WAIT_S_MAX) == (0, True)
-    assert refusals(logins) == pytest.approx(SIDE_RATE_MIN, abs=5)
+    assert refusals(logins) == 0
