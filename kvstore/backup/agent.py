@@ -9,6 +9,7 @@ does no harm, and the target needs no lock.
 """
 
 import logging
+import math
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -39,6 +40,7 @@ _HOLD_INTERVAL_S: Final = 1.0
 _FAILOVER_S: Final = 30.0
 """Every member keeps the entries of this period, in case it has to continue the backup."""
 _SWEEP_INTERVAL_S: Final = 300.0
+_CLOCK_STEP_MIN_S: Final = 2.0
 _FULL_BACKOFF_MIN_S, _FULL_BACKOFF_MAX_S = 10.0, 600.0
 
 
@@ -63,6 +65,9 @@ class _Session:
     next_sweep_at: float = 0.0
     next_full_at: float = 0.0
     full_backoff_s: float = 0.0
+    clock_offset_s: float = math.inf
+    """The wall clock less the monotonic one. It has been about the same from `steady_since` on."""
+    steady_since: float = 0.0
 
 
 class BackupAgent:
@@ -388,9 +393,20 @@ class BackupAgent:
                 session.unsaved_since_ms = now_ms
             session.last_full = last_full
 
-        fulls = int(retention_s / self._policy.full_interval_s) + 1  # both ends have one
+        fulls = self._fulls_to_keep(session)
         job = Sweep(chain, self._members(), session.term, now_ms, horizon_ms, fulls)
         self._bulk.run(partial(sweep, self._archive.target, job), swept)
+
+    def _fulls_to_keep(self, session: _Session) -> int:
+        """Return a period's worth, unless this leader's clock has been steady for a period."""
+        clock, policy = self._member.clock, self._policy
+        now = clock.monotonic()
+        offset_s = clock.unix() - now
+        if abs(offset_s - session.clock_offset_s) > _CLOCK_STEP_MIN_S:
+            session.clock_offset_s, session.steady_since = offset_s, now
+        if now - session.steady_since > policy.retention_s:
+            return 0
+        return int(policy.retention_s / policy.full_interval_s) + 1  # both ends have one
 
     # --- the member's state
 

@@ -140,6 +140,12 @@ def test_retention_keeps_its_period_restorable_and_deletes_the_rest() -> None:
         restored(lab.archive, Goal(revision=5))
 
 
+def test_a_rarely_written_cluster_keeps_no_more_than_its_retention_needs() -> None:
+    lab = BackupLab(1, policy=EXPIRING)
+    lab.write(4, pause_s=1.5 * EXPIRING.retention_s)
+    assert len(manifests(lab)) == 2
+
+
 def test_an_idle_cluster_keeps_its_backup_beyond_the_retention() -> None:
     lab = BackupLab(1, policy=EXPIRING)
     lab.write(3)
