@@ -106,10 +106,8 @@ class ModuleLock(Lock):
         self._original = original
 
 
-class _ModuleRLock(ModuleLock):
-    """The same for an `RLock`, with the methods that a `Condition` needs."""
-
-    _create = staticmethod(_real.rlock)
+class _RLock(Lock):
+    """Wraps an `RLock`, with the methods that a `Condition` needs."""
 
     def _is_owned(self) -> bool:
         return bool(self._real._is_owned())  # noqa: SLF001
@@ -125,6 +123,12 @@ class _ModuleRLock(ModuleLock):
     def _acquire_restore(self, depth: int) -> None:
         for _ in range(depth):
             self.acquire()
+
+
+class _ModuleRLock(ModuleLock, _RLock):
+    """A `ModuleLock` for an `RLock`."""
+
+    _create = staticmethod(_real.rlock)
 
 
 class AsyncModuleLock(asyncio.Lock):
@@ -156,6 +160,13 @@ def per_worker(lock: object) -> object:
         return AsyncModuleLock()
     kind = _ModuleRLock if isinstance(lock, _thread.RLock) else ModuleLock
     return kind.around(lock, preempts=False)
+
+
+def shared(lock: object) -> object:
+    """Like `per_worker`, for a lock that all workers share."""
+    if isinstance(lock, asyncio.Lock):
+        return asyncio.Lock()
+    return (_RLock if isinstance(lock, _thread.RLock) else Lock).around(lock, preempts=False)
 
 
 def plain_lock() -> Any:

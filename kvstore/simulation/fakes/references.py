@@ -1,10 +1,12 @@
 """Finds and replaces the references to a real clock, lock or socket that predate a run.
 
 They are in a module's globals, as after `from time import time`, in its classes, and in the
-defaults of its functions and dataclasses. Each worker gets its own of a module's or class's lock.
+defaults of its functions and dataclasses. Each worker gets its own of a module's or class's lock,
+unless only the tests' modules have it: there it guards a fake, which all workers share.
 """
 
 import contextlib
+import re
 import sys
 import threading
 from collections.abc import Iterable, Iterator
@@ -20,6 +22,7 @@ _SOURCES = frozenset({"_thread", "_queue", "_asyncio"})
 """These keep the originals, for the fakes and for the import system."""
 _SHALLOW = (sys.stdlib_module_names - {"sched"}) | {"kvstore", "_pytest", "hypothesis"}
 """Only their globals are searched."""
+_TEST_MODULE = re.compile(r"tests?|test_\w+|\w+_test|conftest")
 
 
 class References:
@@ -31,18 +34,24 @@ class References:
         self._fakes = {id(real): fake for real, fake in self._pairs}
         self._searched: set[str] = set()
         self._found: list[_Reference] = []
+        self._outside_tests: set[int] = set()
+        """The IDs of the values that were found in other modules than the tests'."""
 
     def replace(self, undo: contextlib.ExitStack) -> None:
         """Make the replacements, until `undo` is closed."""
         for name in sys.modules.keys() - self._searched:
             self._searched.add(name)
             if type(module := sys.modules[name]) is ModuleType and name not in _SOURCES:
-                self._found += self._in_module(name, module)
+                found = list(self._in_module(name, module))
+                self._found += found
+                if not any(map(_TEST_MODULE.fullmatch, name.split("."))):
+                    self._outside_tests.update(id(value) for _, _, value in found)
         fakes = dict(self._fakes)
         for owner, attribute, value in self._found:
             if _get(owner, attribute) is value:  # or else the test has put a mock of its own there
                 if type(value) in locks.REAL_TYPES and id(value) not in fakes:
-                    fakes[id(value)] = locks.per_worker(value)
+                    wrap = locks.per_worker if id(value) in self._outside_tests else locks.shared
+                    fakes[id(value)] = wrap(value)
                 undo.callback(setattr, owner, attribute, value)
                 setattr(owner, attribute, _replaced(owner, value, fakes))
 

@@ -5,18 +5,25 @@ import functools
 import os
 import platform
 import socket
+import sys
 import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from importlib.util import module_from_spec, spec_from_file_location
 
 import pytest
 
 from kvstore.simulation import Fault, SimulationFailed, simulate, simulated
+from tests.unit.simulation import shop as fake_shop
 
-LOCK = threading.Lock()
-ASYNC_LOCK = asyncio.Lock()
+# The same module, under a name that is not a test's.
+shop = module_from_spec(spec_from_file_location("simulated_shop", fake_shop.__file__))
+sys.modules[shop.__name__] = shop
+shop.__spec__.loader.exec_module(shop)
+
+ASYNC_LOCK = shop.ASYNC_LOCK
 POOL = ThreadPoolExecutor(1)
 NODE_ID = f"node-a{uuid.uuid4().hex}"
 SETTINGS = {"ttl": 5}
@@ -112,14 +119,6 @@ def test_a_host_keeps_its_name_and_each_process_has_a_new_pid():
     assert platform.node() == socket.gethostname()
 
 
-class Shop:
-    lock = threading.RLock()
-
-    def __init__(self):
-        self.till = threading.Lock()
-
-
-SHOP = Shop()
 SEATS = asyncio.Semaphore(2)
 
 
@@ -128,18 +127,33 @@ def hold(lock):
         time.sleep(10)
 
 
-async def hold_async_lock():
-    async with ASYNC_LOCK:
+async def hold_async_lock(module):
+    async with module.ASYNC_LOCK:
         await asyncio.sleep(10)
+
+
+LOCK_USES = [
+    lambda module: asyncio.to_thread(hold, module.LOCK),
+    lambda module: asyncio.to_thread(hold, module.Shop.lock),
+    lambda module: asyncio.to_thread(hold, module.SHOP.till),
+    hold_async_lock,
+]
+
+
+@pytest.mark.parametrize("use", LOCK_USES)
+def test_a_lock_of_the_tests_keeps_other_workers_out(use):
+    async def job():
+        began = time.monotonic()
+        await use(fake_shop)
+        return round(time.monotonic() - began)
+
+    assert sorted(results_of(job, job)) == [10, 20]
 
 
 @pytest.mark.parametrize(
     "use",
     [
-        lambda: asyncio.to_thread(hold, LOCK),
-        lambda: asyncio.to_thread(hold, Shop.lock),
-        lambda: asyncio.to_thread(hold, SHOP.till),
-        hold_async_lock,
+        *(partial(use, shop) for use in LOCK_USES),
         lambda: asyncio.get_running_loop().run_in_executor(POOL, time.sleep, 10),
         lambda: asyncio.wrap_future(POOL.submit(time.sleep, 10)),
     ],
@@ -155,7 +169,7 @@ def test_a_lock_or_pool_of_a_module_serializes_only_within_a_worker(use):
 
 def test_a_condition_releases_every_level_of_a_lock_of_a_class():
     def job():
-        condition = threading.Condition(Shop.lock)
+        condition = threading.Condition(shop.Shop.lock)
 
         def notify():
             with condition:

@@ -193,7 +193,7 @@ def test_a_lock_and_a_queue_of_a_module_work():
         world.start(job)
         world.start(job)
         assert MODULE_QUEUE.get() + MODULE_QUEUE.get() == 2
-        assert 10 < world.now < 20
+        assert world.now > 20
 
     passes(test)
 
