@@ -22,6 +22,7 @@ CLUSTER_VERSIONS = {
     "2f216672": 4,
     "4b1300a6": 4,
     "dcddc5ad": 5,
+    "fff83f5a": 6,
 }
 """The cluster version of the clusters that each release creates, which is its newest."""
 
