@@ -86,8 +86,11 @@ def sums_in_use(page_bytes: int, sums: "array[int]", freelist: Freelist) -> Page
     """Return `sums` without the free pages. Not compiled, so that it shares the GIL."""
     table = sums[: freelist.pages]
     for entry in freelist.entries():
-        for page in memoryview(entry).cast("Q"):
-            table[page] = 0
+        if kernel.native is not None:
+            kernel.native.clear_sums(table, entry)
+        else:
+            for page in memoryview(entry).cast("Q"):
+                table[page] = 0
     return PageSums(page_bytes, table)
 
 

@@ -72,6 +72,10 @@ class Native(Protocol):
         """Return the checksum of each page, in 4 bytes."""
         ...
 
+    def clear_sums(self, sums: "array[int]", numbers: bytes, /) -> None:
+        """Set the checksums of pages to 0; raise `IndexError` if `sums` lacks one."""
+        ...
+
     def get(  # noqa: PLR0913, PLR0917
         self,
         file: File,

@@ -88,9 +88,24 @@ static PyObject *page_sums(PyObject *Py_UNUSED(module), PyObject *arguments) {
     return sums;
 }
 
+static PyObject *clear_sums(PyObject *Py_UNUSED(module), PyObject *arguments) {
+    Py_buffer sums;
+    Span numbers;
+    if (!PyArg_ParseTuple(arguments, "w*O&", &sums, to_span, &numbers)) return NULL;
+    bool is_in_range = true;
+    for (size_t at = 0; is_in_range && at + 8 <= numbers.size; at += 8) {
+        uint64_t page = little64(numbers.data + at);
+        is_in_range = page < (uint64_t)sums.len / 4;
+        if (is_in_range) memset((uint8_t *)sums.buf + 4 * page, 0, 4);
+    }
+    PyBuffer_Release(&sums);
+    return is_in_range ? Py_NewRef(Py_None) : PyErr_Format(PyExc_IndexError, "no such page");
+}
+
 PyMethodDef bulk_functions[] = {
     {"read_ahead", read_ahead, METH_VARARGS, NULL},
     {"pages", pages, METH_VARARGS, NULL},
     {"page_sums", page_sums, METH_VARARGS, NULL},
+    {"clear_sums", clear_sums, METH_VARARGS, NULL},
     {0},
 };

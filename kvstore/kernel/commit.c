@@ -143,7 +143,7 @@ typedef struct {
     const Change *change; /* of the tree that is being compared */
     Table written;
     Table kept; /* the older pages that new ones refer to */
-    uint8_t *copies[DEPTH_MAX + 1]; /* by height */
+    uint8_t *copies[DEPTH_MAX + 1], *new_copies[DEPTH_MAX + 1]; /* by height */
     long long slack_growth;
 } Comparison;
 
@@ -241,6 +241,37 @@ static void verify(Comparison *comparison, uint64_t number, int height, Span bou
     }
 }
 
+static bool have_same_keys(Call *call, const uint8_t *old, const uint8_t *new) {
+    if (node_count(old) != node_count(new)) return false;
+    for (ptrdiff_t index = 1; index < node_count(old); index++) {
+        if (compare(key_at(call, old, index), key_at(call, new, index))) return false;
+    }
+    return true;
+}
+
+/* Compares two subtrees of one height and range of keys. A random update changes one child of a
+ * branch and none of its keys, so walking both in step keeps the other children out of the table. */
+static void compare_subtrees(Comparison *comparison, uint64_t old, uint64_t new, int height) {
+    Call *call = &comparison->call;
+    Entry *written = table_get(&comparison->written, new, WRITTEN);
+    if (height > LEAF && written && !written->is_visited) {
+        uint8_t **copy = &comparison->new_copies[height];
+        if (!*copy) *copy = allocate(call, call->page_bytes);
+        const uint8_t *before = read_nodes(call, old, copy_for(comparison, height));
+        const uint8_t *after = read_nodes(call, new, *copy);
+        if (have_same_keys(call, before, after)) {
+            written->is_visited = true;
+            for (ptrdiff_t index = 0; index < node_count(before); index++) {
+                uint64_t was = child_at(call, before, index), is = child_at(call, after, index);
+                if (was != is) compare_subtrees(comparison, was, is, height - 1);
+            }
+            return;
+        }
+    }
+    collect(comparison, new, height, NO_BOUND);
+    if (!table_get(&comparison->kept, old, height)) verify(comparison, old, height, NO_BOUND);
+}
+
 static void compare_trees(void *argument) {
     Comparison *comparison = argument;
     Call *call = &comparison->call;
@@ -254,6 +285,10 @@ static void compare_trees(void *argument) {
             fail(call, MALFORMED);
         }
         comparison->kept = (Table){0};
+        if (old.depth == new.depth) {
+            compare_subtrees(comparison, old.page, new.page, old.depth);
+            continue;
+        }
         collect(comparison, new.page, new.depth, NO_BOUND);
         if (!table_get(&comparison->kept, old.page, old.depth)) {
             verify(comparison, old.page, old.depth, NO_BOUND);

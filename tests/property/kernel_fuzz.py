@@ -18,7 +18,7 @@ import sys
 from array import array
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -352,6 +352,8 @@ def raw_scans(
         first = random.choice((2, len(file[1]) - 3, (1 << 64) - 50))
         numbers = array("Q", range(first, first + random.randrange(50))).tobytes()
         native.read_ahead(file, numbers[: random.choice((-1, None))])
+        with suppress(IndexError):  # its answer to a page beyond the table
+            native.clear_sums(file[1][:], numbers[: random.choice((-1, None))])
         yield native.page_sums(native.pages(file, numbers)[:-1], random.choice((0, file[2])))
 
     yield batch()
