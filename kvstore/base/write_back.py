@@ -8,7 +8,7 @@ from kvstore.base import system_calls
 from kvstore.base.clock import Clock
 from kvstore.base.limits import KIB, MIB
 
-_PIECE_BYTES: Final = 128 * KIB
+_PIECE_BYTES: Final = 512 * KIB
 """A WAL fsync waits for at most one such piece per member on the same disk."""
 _PIECES_MAX: Final = 1000
 """Limits how often the flushing thread takes the GIL from the event loop."""

@@ -58,5 +58,5 @@ def _split_by_user(payloads: list[bytes]) -> Iterator[Run]:
         end = start + 1
         while end < len(payloads) and payloads[end].startswith(prefix):
             end += 1
-        yield Run(user, kind, [payload[size:] for payload in payloads[start:end]])
+        yield Run(user, kind, [request] + [payload[size:] for payload in payloads[start + 1 : end]])
         start = end

@@ -43,7 +43,7 @@ def test_a_sync_in_steps_writes_the_first_bytes_and_leaves_the_others() -> None:
 @pytest.mark.parametrize(
     ("size", "taken_s", "expected"),
     [
-        (10 * MIB, 0.0, 128 * KIB),
+        (10 * MIB, 0.0, 512 * KIB),
         (1000 * MIB, 0.0, MIB),
         (10 * GIB, 3.9, 2 * MIB),
         (10 * GIB, 4.0, 4 * MIB),
