@@ -21,7 +21,6 @@ _MAGIC, _FORMAT = b"kvst-bak", 1
 _BLOCK_BYTES = 512
 _CHUNK_BYTES_MAX = 16 * 1024 * 1024
 _READ_BYTES = 1024 * 1024
-_HASHED_BYTES = 256 * 1024
 DIGEST_BYTES = 32
 _NOTHING_APPLIED = 1
 """The applied index of a keyspace that has seen no log entry."""
@@ -37,16 +36,11 @@ def framed(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the bytes of the file, the checksum last."""
     digest = hashlib.sha256()
     size = 0
-    # After each update, this thread has to take the GIL from the event loop.
-    unhashed = bytearray()
 
     def passed(piece: bytes) -> bytes:
         nonlocal size
         size += len(piece)
-        unhashed.extend(piece)
-        if len(unhashed) >= _HASHED_BYTES:
-            digest.update(unhashed)
-            unhashed.clear()
+        digest.update(piece)
         return piece
 
     yield passed(_HEADER.pack(_MAGIC, _FORMAT))
@@ -54,7 +48,6 @@ def framed(chunks: Iterable[bytes]) -> Iterator[bytes]:
         yield passed(_LENGTH.pack(len(chunk)) + chunk)
     end = _LENGTH.pack(0)
     yield passed(end + b"\0" * (-(size + len(end)) % _BLOCK_BYTES))
-    digest.update(unhashed)
     yield digest.digest()
 
 

@@ -6,10 +6,10 @@ from functools import partial
 from kvstore.apply.backup_file import DIGEST_BYTES, framed
 from kvstore.base.errors import InvalidMessage, RpcError, Stopped
 from kvstore.base.fair_queue import Requester
-from kvstore.base.limits import KIB, MIB
+from kvstore.base.limits import KIB
 from kvstore.base.version import STORAGE_VERSION
 from kvstore.member import Member
-from kvstore.member.bulk_reader import BulkReader, take
+from kvstore.member.bulk_reader import STEP_BYTES, BulkReader, take
 from kvstore.member.failures import request_failed
 from kvstore.rpc.call import IgnoredStream, StreamCall, StreamHandler
 from kvstore.rpc.grants import Grant
@@ -21,12 +21,14 @@ from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import WireType, bytes_field, encode_varint, tag, varint_field
 
 _BLOB_BYTES = 32 * KIB
-"""The chunk size that etcd uses."""
-_FRAME_BYTES = 64
+"""The size of etcd's responses."""
+_CHUNK_BYTES = 8 * _BLOB_BYTES - 64
+"""Less the file's framing. After hashing each, the worker has to take the GIL from the loop."""
 _BLOB_TAG = tag(3, WireType.LENGTH_DELIMITED)
 _VERSION = bytes_field(4, STORAGE_VERSION.encode())
 """Fields of SnapshotResponse, which the protobuf library would encode with two more copies."""
-_UNSENT_BYTES_MAX = 1 * MIB
+_UNSENT_BYTES_MAX = 2 * STEP_BYTES
+"""The next step is read while the last is sent."""
 _CHECK_INTERVAL_S = 0.05
 """How often a backup that waits for its client checks the client's rights and progress."""
 
@@ -70,7 +72,7 @@ class _Backup(IgnoredStream):
             raise Stopped
         self._reader = reader = BulkReader.of_applied(member, self._requester)
         self._started = member.clock.monotonic()
-        _, chunks = reader.snapshot(member.config.cluster_id, _BLOB_BYTES - _FRAME_BYTES)
+        _, chunks = reader.snapshot(member.config.cluster_id, _CHUNK_BYTES)
         expected_bytes = member.keyspace.live_bytes + member.keyspace.index_bytes
         self._messages = _responses(framed(chunks), expected_bytes)
         self._read()
@@ -136,9 +138,12 @@ class _Backup(IgnoredStream):
 
 def _responses(pieces: Iterator[bytes], expected_bytes: int) -> Iterator[bytes]:
     for piece in pieces:
-        expected_bytes -= len(piece)
-        # The exact size is unknown until the end, so estimate it; only the last chunk has 0.
-        left = 0 if len(piece) == DIGEST_BYTES else max(expected_bytes, _BLOB_BYTES)
-        yield b"".join(
-            (varint_field(2, left), _BLOB_TAG, encode_varint(len(piece)), piece, _VERSION)
-        )
+        view = memoryview(piece)
+        for start in range(0, len(piece), _BLOB_BYTES):
+            blob = view[start : start + _BLOB_BYTES]
+            expected_bytes -= len(blob)
+            # The exact size is unknown until the end, so estimate it; only the last blob has 0.
+            left = 0 if len(piece) == DIGEST_BYTES else max(expected_bytes, _BLOB_BYTES)
+            yield b"".join(
+                (varint_field(2, left), _BLOB_TAG, encode_varint(len(blob)), blob, _VERSION)
+            )
