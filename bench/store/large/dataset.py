@@ -4,6 +4,7 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
+from itertools import pairwise
 
 from kvstore.wire.pb import rpc_pb2
 from kvstore_bench.drivers import Call
@@ -39,6 +40,13 @@ def key(number: int) -> bytes:
     scrambled = number * 0x9E3779B97F4A7C15 % 2**64
     scrambled = (scrambled ^ scrambled >> 29) * 0xBF58476D1CE4E5B9 % 2**64
     return b"%bweb-%012x" % (prefix((scrambled >> 8) % GROUPS), scrambled >> 16)
+
+
+def key_ranges(groups: range, parts: int) -> Iterator[tuple[bytes, bytes]]:
+    """Divide each group into ranges with about equally many keys."""
+    for group in groups:
+        starts = [b"%bweb-%012x" % (prefix(group), (part << 48) // parts) for part in range(parts)]
+        yield from pairwise([*starts, prefix(group + 1)])
 
 
 @dataclass(frozen=True, slots=True)

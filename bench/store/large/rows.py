@@ -10,7 +10,7 @@ from statistics import median
 
 from bench.store.large.bystanders import PUTS_PER_S, Writer, bystanders
 from bench.store.large.cluster import TIMEOUT_S, Cluster
-from bench.store.large.dataset import GROUPS, MB, Dataset, prefix, value
+from bench.store.large.dataset import GROUPS, MB, Dataset, key_ranges, prefix, value
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
 from kvstore_bench import usage
 from kvstore_bench.drivers import Call, Endpoint, Loop, own_client
@@ -21,6 +21,7 @@ SETTLING_S = 8.0
 _UPDATED_BYTES = 22 * MB
 _UPDATE_ROUNDS = 3
 """So many fill two segments of the WAL, each of which is zeroed in advance."""
+_DELETED_KEYS = 900
 _WATCH_STREAMS = 100
 _TURNOVERS = 20
 _COMPACTIONS_PER_TURNOVER = 4
@@ -160,13 +161,19 @@ def backup(run: Run) -> None:
 
 
 def delete(run: Run) -> None:
-    """Deleting 30% of the keys, a prefix at a time, and compacting; 1 MB puts before and after."""
+    """Deleting 30% of the keys, a range at a time, and compacting; 1 MB puts before and after."""
     first = run.cluster.first
     _large_puts(run, "1 MB puts before the delete")
-    with run.observed("delete"):
-        for group in range(GROUPS * run.plan.deleted_percent // 100):
-            request = rpc_pb2.DeleteRangeRequest(key=prefix(group), range_end=prefix(group + 1))
-            first.kv.DeleteRange(request, TIMEOUT_S)
+    groups = range(GROUPS * run.plan.deleted_percent // 100)
+    # Only the first kind of request is the same in a store of any size.
+    for what, some, parts in (
+        (f"{_DELETED_KEYS} keys", groups[::2], -(-run.dataset.keys // GROUPS // _DELETED_KEYS)),
+        ("1% of the keys", groups[1::2], 1),
+    ):
+        with run.observed(f"deletes of {what}"):
+            for begin, end in key_ranges(some, parts):
+                request = rpc_pb2.DeleteRangeRequest(key=begin, range_end=end)
+                first.kv.DeleteRange(request, TIMEOUT_S)
     with run.observed("compaction"):
         first.compact()
     _large_puts(run, "1 MB puts after the delete")

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from bench.store.large import command
-from bench.store.large.dataset import Dataset, key, prefix
+from bench.store.large.dataset import Dataset, key, key_ranges, prefix
 from bench.store.large.rows import Plan
 from kvstore.testing.program import KVSTORED
 
@@ -17,6 +17,15 @@ def test_a_dataset_has_its_size_in_distinct_keys_that_are_spread_over_the_prefix
     assert len({put.key for put in puts}) == dataset.keys
     assert sum(len(put.value) for put in puts) == pytest.approx(10**7, rel=0.05)
     assert sum(key(number) < prefix(30) for number in range(2000)) == pytest.approx(600, rel=0.1)
+
+
+def test_the_ranges_of_a_group_hold_each_of_its_keys_once():
+    keys = [name for name in map(key, range(30_000)) if name.startswith(prefix(7))]
+    counts = [
+        sum(start <= name < end for name in keys) for start, end in key_ranges(range(7, 8), 3)
+    ]
+    assert sum(counts) == len(keys)
+    assert counts == pytest.approx([100] * 3, rel=0.3)
 
 
 @pytest.mark.parametrize(
