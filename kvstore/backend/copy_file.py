@@ -1,6 +1,7 @@
 """Writes the files of a defragmented keyspace that has checksums."""
 
 import os
+from collections.abc import Callable
 from pathlib import Path
 
 from kvstore.backend.checked_copy import PageCopier
@@ -14,8 +15,12 @@ from kvstore.base import failpoint, system_calls
 from kvstore.base.errors import MemberFailed, StorageFull
 
 
-def write_copy(source: Checked, directory: Path, margin_bytes: int) -> None:
+def write_copy(
+    source: Checked, directory: Path, margin_bytes: int, proceed: Callable[[], None]
+) -> None:
     """Durably copy a pinned commit, and leave `margin_bytes` of the disk free. Blocks on the disk.
+
+    `proceed` is called before each write, and may raise to end the copy.
 
     Raises:
         StorageFull: other writers have taken the space.
@@ -28,6 +33,7 @@ def write_copy(source: Checked, directory: Path, margin_bytes: int) -> None:
     with path.open("r+b") as file:
 
         def write(pages: bytearray) -> None:
+            proceed()
             if (free := free_bytes(file.fileno())) < margin_bytes:
                 raise StorageFull(f"only {free} bytes are left beside the copy")
             file.write(pages)

@@ -7,7 +7,7 @@ is an error for `write`, but would be a SIGBUS for a write through the map.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
@@ -369,11 +369,17 @@ class LmdbBackend:
         slack = file.slack_bytes + pieces.OVERHEAD_BYTES * pieces.count_in(file.last.roots)
         return slack * kept // committed
 
-    def copy_to(self, directory: Path, *, adds_checksums: bool = False) -> None:
+    def copy_to(
+        self,
+        directory: Path,
+        *,
+        adds_checksums: bool = False,
+        proceed: Callable[[], None] = lambda: None,
+    ) -> None:
         """Durably write a compacted copy of the last commit to a directory.
 
         Blocks on the disk, and may run in another thread while the event loop keeps reading and
-        writing. The copied pages stay pinned until it finishes.
+        writing. The copied pages stay pinned until it finishes, or `proceed` raises.
 
         Raises:
             StorageFull: there is no disk space for the copy.
@@ -391,7 +397,7 @@ class LmdbBackend:
         try:
             with translate_disk_full():
                 if checked is not None:
-                    write_copy(checked, directory, (wanted - live) // 2)
+                    write_copy(checked, directory, (wanted - live) // 2, proceed)
                 else:
                     self.env.copy(str(directory), compact=True, txn=pin)
                     adopt(directory, has_checksums=adds_checksums)

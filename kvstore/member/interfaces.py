@@ -101,10 +101,11 @@ class Keyspaces(Protocol):
         """
         ...
 
-    def copy(self, source: Backend, generation: int) -> Backend:
+    def copy(self, source: Backend, generation: int, proceed: Callable[[], None]) -> Backend:
         """Write a compacted, durable copy of `source` as `generation`, and open it.
 
         This blocks, so call it on a worker. `source` may be in use; its last commit is copied.
+        `proceed` is called between steps, and may raise to end the copy and remove it.
 
         Raises:
             StorageFull: there is no space for the copy.

@@ -3,6 +3,7 @@
 import logging
 import os
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 from kvstore.backend.address_space import wanted_map_bytes
@@ -69,13 +70,15 @@ class LmdbKeyspaces:
             )
         return backend
 
-    def copy(self, source: Backend, generation: int) -> LmdbBackend:
+    def copy(
+        self, source: Backend, generation: int, proceed: Callable[[], None] = lambda: None
+    ) -> LmdbBackend:
         """Copy an open keyspace into a new generation, and open the copy."""
         assert isinstance(source, LmdbBackend), "the source must be an LMDB keyspace"
         path = self._path(generation)
         self._create(path)
         try:
-            source.copy_to(path, adds_checksums=self.adds_checksums)
+            source.copy_to(path, adds_checksums=self.adds_checksums, proceed=proceed)
             return self.open(generation)
         except BaseException:
             shutil.rmtree(path)  # frees its space now, not at the next start

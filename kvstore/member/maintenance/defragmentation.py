@@ -171,12 +171,22 @@ class Defragmentation:
         generation = self._generation
         self._keyspaces.remove(generation)
         self._member.keyspace.readers += 1  # keeps the source open if a snapshot replaces it
-        self._copier.submit(partial(self._keyspaces.copy, backend, generation), self._copied)
+        copy = partial(self._keyspaces.copy, backend, generation, self._raise_if_canceled)
+        self._copier.submit(copy, self._copied)
+
+    def _raise_if_canceled(self) -> None:
+        """End the worker's copy, for which a shutdown would otherwise wait."""
+        if self._member.failure is not None:
+            raise Stopped
+        if self._error is not None:
+            raise Superseded
 
     def _copied(self, result: Backend | BaseException) -> None:
         self._member.keyspace.readers -= 1
         if isinstance(result, StorageFull):
             self._end(SpaceExceeded(str(result)), None)
+        elif isinstance(result, Stopped | Superseded):
+            self._end(result, None)
         elif isinstance(result, BaseException):
             self._member.stop(result)
         elif self._member.failure is not None or self._error is not None:

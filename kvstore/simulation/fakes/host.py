@@ -109,8 +109,11 @@ class SimKeyspaces:
         backend.crash()  # only the checkpoint survives, however the process exited
         return backend
 
-    def copy(self, source: Backend, generation: int) -> SimBackend:
+    def copy(
+        self, source: Backend, generation: int, proceed: Callable[[], None] = lambda: None
+    ) -> SimBackend:
         assert isinstance(source, SimBackend)
+        proceed()
         backend = self.open(generation)
         if self._syncs_fail:
             raise MemberFailed("the copy could not be synced")

@@ -16,7 +16,7 @@ from kvstore.backend.directory_lock import KeyspaceInUse
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.lmdb_file import DATA_FILE, parse_meta, read_metas
 from kvstore.backend.schema import Tree
-from kvstore.base.errors import CorruptKeyspace, StorageFull
+from kvstore.base.errors import CorruptKeyspace, Stopped, StorageFull
 from kvstore.base.limits import GIB, Limits
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.testing.waiting import wait_until
@@ -233,6 +233,19 @@ def test_a_copy_on_a_full_disk_leaves_nothing_behind(
     monkeypatch.setattr("kvstore.backend.lmdb_backend.adopt", _refuse)
     with pytest.raises(StorageFull):
         keyspaces.copy(backend, 2)
+    assert keyspaces.generations() == [1]
+    backend.close()
+
+
+def test_a_canceled_copy_leaves_nothing_behind(tmp_path):
+    def cancel():
+        raise Stopped
+
+    keyspaces = LmdbKeyspaces(tmp_path, Limits(reserve_bytes=0))
+    keyspaces.adds_checksums = True
+    backend = keyspaces.open(1)
+    with pytest.raises(Stopped):
+        keyspaces.copy(backend, 2, cancel)
     assert keyspaces.generations() == [1]
     backend.close()
 

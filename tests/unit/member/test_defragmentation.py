@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvstore.base.errors import StorageFull
+from kvstore.base.errors import Stopped, StorageFull
 from kvstore.member.maintenance.defragmentation import Pursuit, is_fragmented
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
@@ -179,8 +179,8 @@ def test_a_copy_without_space_for_concurrent_writes_is_removed(method, monkeypat
     def refuse(*_, **__):
         raise StorageFull("no space for the copy")
 
-    def copy_without_space(source, generation):
-        copy = make_copy(source, generation)
+    def copy_without_space(*arguments):
+        copy = make_copy(*arguments)
         monkeypatch.setattr(copy, "reserve", lambda *_, **__: None)
         monkeypatch.setattr(copy, method, refuse)
         return copy
@@ -216,3 +216,21 @@ def test_the_source_has_a_reader_while_it_is_copied() -> None:
     assert node.member.keyspace.readers == 1
     lab.elapse(1.0)
     assert node.member.keyspace.readers == 0
+
+
+def test_a_stop_ends_a_running_copy(monkeypatch):
+    lab = MemberLab(1)
+    machine = lab.leader()
+    steps = []
+
+    def copy(_source, _generation, proceed):
+        for step in range(3):
+            proceed()
+            steps.append(step)
+            machine.node.stop()
+
+    monkeypatch.setattr(machine.keyspaces, "copy", copy)
+    defragment(lab, machine)
+    with pytest.raises(Stopped):
+        lab.elapse(0.5)
+    assert steps == [0]
