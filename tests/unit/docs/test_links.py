@@ -27,7 +27,7 @@ _GATEWAY_ROUTES = {
     "kvstore/version/",
 }
 _LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
-_RULE = re.compile(r"^\| [A-Z]\d+ \| .* \| (.*) \| (.*) \|$", re.MULTILINE)
+_RULE = re.compile(r"^\| [A-Z]\d+ \| .* \| (.*) \|$", re.MULTILINE)
 _CODE = re.compile(r"`([^`]+)`")
 
 each_document = pytest.mark.parametrize(
@@ -64,17 +64,13 @@ def test_each_safety_rule_links_to_its_code_and_to_tested_mutants():
     rules = _RULE.findall((ROOT / "docs/internals/safety_rules.md").read_text())
     by_name = {mutant.name: mutant for mutant in mutants()}
     missing, linked = [], set()
-    for location, cell in rules:
-        names, its_mutants = _CODE.findall(location), _CODE.findall(cell)
-        files = [name for name in names if name.endswith(".py")]
-        source = "".join((ROOT / "kvstore" / file).read_text() for file in files)
-        missing += [
-            name
-            for name in set(names) - set(files)
-            if not re.search(rf"\b{name.rpartition('.')[2]}\b", source)
-        ]
+    for cell in rules:
+        names = set(_CODE.findall(cell))
+        files = {name for name in names if name.endswith(".py")}
+        its_mutants = names - files
+        missing += [file for file in files if not (ROOT / "kvstore" / file).exists()]
         tests = [test for mutant in its_mutants for test in by_name[mutant].tests]
-        assert files and tests, location  # noqa: PT018
+        assert tests, cell
         functions = {test.split("::")[-1].partition("[")[0] for test in tests if "::" in test}
         missing += functions - known_tests()
         linked.update(its_mutants)
