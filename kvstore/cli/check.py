@@ -70,6 +70,8 @@ def check(  # noqa: PLR0913 - one for each option
     """Check the recorded history in PATH for consistency violations.
 
     PATH holds JSON lines, or a history of Jepsen, Knossos or Elle as EDN, JSON or a log.
+
+    For a running cluster, `kvstore verify` tests consistency, and `kvstorectl check` performance.
     """
     if html is not None and not html.parent.is_dir():  # fail before the long search
         raise click.UsageError(f"--html {html}: there is no folder {html.parent}")

@@ -156,6 +156,7 @@ def top(interval_s: float, *, clients: bool = False, **flags: str | None) -> Non
     """Monitor the members' status, request rates and watchers. Press ? for help, and q to quit.
 
     If the output is not a terminal, print one table after one interval and exit.
+    With --clients, this is the view of `kvstorectl top --clients`.
     """
     try:
         if clients:

@@ -84,7 +84,11 @@ class LazyGroup(click.Group):
     message=f"%(prog)s, version %(version)s ({form()})",
 )
 def main() -> None:
-    """A Raft-replicated key-value store with etcd's gRPC v3 API."""
+    """A Raft-replicated key-value store with etcd's gRPC v3 API.
+
+    This command has the tools around a cluster. `kvstored` runs a member, and `kvstorectl` reads
+    and writes keys and administers the cluster.
+    """
     use_utf8_streams()
 
 

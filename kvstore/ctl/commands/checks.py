@@ -71,7 +71,11 @@ def _writes_keys(prefix: str) -> Callable[[Callable[..., None]], Callable[..., N
     return decorated
 
 
-@click.group(cls=GoGroup, help="Run load tests against the cluster")
+@click.group(
+    cls=GoGroup,
+    help="Run load tests against the cluster.\n\n"
+    "For consistency, `kvstore verify` tests a cluster, and `kvstore check` a recorded history.",
+)
 def check() -> None: ...
 
 

@@ -70,11 +70,16 @@ def move_leader(context: click.Context, words: tuple[str, ...]) -> None:
     raise Stop(Exit.BAD_ARGS, f"no leader endpoint given at [{listed}]")
 
 
-@click.group(cls=GoGroup, help="Manage a downgrade of the cluster version")
+@click.group(
+    cls=GoGroup,
+    help="Manage a downgrade of an etcd cluster (etcd only).\n\n"
+    "kvstore's cluster version never falls. Until it rises, members can return to their former "
+    "release without this command; see `kvstorectl cluster-version status`.",
+)
 def downgrade() -> None: ...
 
 
-@downgrade.command(help="Check that the cluster can be downgraded", epilog="downgrade validate 3.5")
+@downgrade.command(help="Check a target version (etcd only)", epilog="downgrade validate 3.5")
 @click.argument("words", nargs=-1, metavar="TARGET_VERSION")
 @click.pass_context
 def validate(context: click.Context, words: tuple[str, ...]) -> None:
@@ -88,7 +93,7 @@ def enable(context: click.Context, words: tuple[str, ...]) -> None:
     _downgrade(context, rpc_pb2.DowngradeRequest.ENABLE, _target(words), "enable")
 
 
-@downgrade.command(help="Cancel the downgrade in progress", epilog="downgrade cancel")
+@downgrade.command(help="Cancel a downgrade (etcd only)", epilog="downgrade cancel")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def cancel(context: click.Context, words: tuple[str, ...]) -> None:

@@ -27,7 +27,8 @@ _UNSUPPORTED = (
     cls=GoCommand,
     help="Show which clients cause the load on the whole cluster.\n\n"
     "LOOP is the share of one member's event loop. Rates cover the last 5 to 10 seconds. METHOD "
-    "and PREFIX are those with the most loop time. The view refreshes in a terminal.",
+    "and PREFIX are those with the most loop time. The view refreshes in a terminal.\n\n"
+    "`kvstore top` shows the members instead.",
     epilog="top --clients\ntop --clients --once --connections\ntop --clients -w json",
 )
 @click.option("--clients", is_flag=True, help="List the clients, the costliest first")
