@@ -12,7 +12,8 @@
 Guarantees:
 - Keys and values are passed as `str` or `bytes`, and returned as `bytes`.
 - A call leaves a member that is down, frozen or cut off. But a write that may have been applied is
-  not retried, unless it is declared idempotent: it raises `OutcomeUnknown`.
+  sent again only if it is declared idempotent, or has a request ID, which kvstore applies once and
+  etcd lacks. Otherwise it raises `OutcomeUnknown`.
 - etcd's error messages map to exception classes. `RequestRefused` and `Unavailable` mean that the
   request had no effect.
 - A watch survives failover without losing, repeating or reordering events. It raises `Compacted` if

@@ -57,7 +57,7 @@ class Client(Admin):
         RequestRefused: the request was rejected and had no effect. Subclasses include
             `AuthenticationFailed`, `PermissionDenied` and `TooManyRequests`.
         Unavailable: no endpoint served the request in time. It had no effect and can be retried.
-        OutcomeUnknown: a write was sent, and may or may not take effect. It is never retried.
+        OutcomeUnknown: a write was sent, and may or may not take effect.
     """
 
     @classmethod
