@@ -29,6 +29,7 @@ Option = TypeVar("Option")
 KEY_COUNT = 12
 VARIANTS = 12
 _LOCK_TRIES = 4
+_PAST_REVISIONS = 3
 SHORT_TTL_S = 2
 LONG_TTL_S = 60
 _LOCKS = 2
@@ -153,8 +154,9 @@ class Actor:
         self._learn(self._client().range(self._keys, limit=action.choose((0, 0, 2))))
 
     def _do_list_past(self, action: Action) -> None:
-        revision = max(self._first_revision, self.revision - action.choose((0, 1, 10, 50)))
-        self._client().range(self._keys, revision=revision)
+        last = self.revision - action.choose((0, 1, 10, 50))
+        for revision in range(last, last - _PAST_REVISIONS, -1):
+            self._client().range(self._keys, revision=max(self._first_revision, revision))
 
     def _do_compare_and_set(self, action: Action) -> None:
         key = self._key(action.key)
