@@ -19,8 +19,12 @@ theme:
   icon: { logo: material/database }
   features: [content.code.copy, navigation.footer, navigation.prune, navigation.tabs, search.highlight]
   palette:
-    - { media: "(prefers-color-scheme: light)", scheme: default }
-    - { media: "(prefers-color-scheme: dark)", scheme: slate }
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: { icon: material/weather-night, name: Dark theme }
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: { icon: material/weather-sunny, name: Light theme }
 
 markdown_extensions:
   - tables

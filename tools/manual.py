@@ -2,8 +2,8 @@
 
 Pages keep their paths in the repository, so the same relative links work in both places. Whatever
 a page links to outside docs/ becomes a page too: a document as it is, a source file as a code
-block, and a directory as a list of its modules. README.md is the start page, and gives the
-navigation.
+block, and a directory as a list of its modules. README.md is the start page, and docs/README.md
+gives the navigation.
 """
 
 import posixpath
@@ -17,6 +17,7 @@ from mkdocs.structure.files import File, Files, InclusionLevel
 
 ROOT = Path(__file__).resolve().parent.parent
 START = "README.md"
+CONTENTS = "docs/README.md"
 INTERNALS = "docs/internals/README.md"
 PUBLIC_API = "docs/reference/api.md"
 
@@ -86,7 +87,7 @@ def _indented(lines: list[str]) -> Iterator[str]:
 
 def _file(path: str, config: MkDocsConfig) -> File:
     source = ROOT / path
-    if source.suffix in {".css", ".md", ".png"}:
+    if source.suffix in {".css", ".md", ".png", ".svg"}:
         return File(path, str(ROOT), config.site_dir, config.use_directory_urls)
     if source.is_dir():
         children = sorted(child.name for child in source.glob("*.py"))
@@ -105,10 +106,10 @@ def _links(page: str, markdown: str) -> Iterator[tuple[str, str]]:
 
 
 def _navigation(reference: Navigation) -> Navigation:
-    """Return a section for each row of README.md's table of contents."""
-    contents = (ROOT / START).read_text().partition("\n## Documentation\n")[2]
-    sections = {title: _entries(START, links) for title, links in _CONTENTS_ROW.findall(contents)}
-    sections["Getting started"].insert(0, {"Overview": START})
+    """Return a section for each row of the table of contents."""
+    rows = _CONTENTS_ROW.findall((ROOT / CONTENTS).read_text())
+    sections = {title: _entries(CONTENTS, links) for title, links in rows}
+    sections["Getting started"] = [{"Overview": START}, *sections["Getting started"], CONTENTS]
     sections["Reference"].append({"Modules": reference})
     for part in (ROOT / INTERNALS).read_text().split("\n## ")[1:]:
         title, _, links = part.partition("\n")

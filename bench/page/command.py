@@ -25,8 +25,8 @@ TRIALS = RUNS / "trials"
 
 
 @click.command(
-    epilog="Parts: shapes, floods, restart, embedding, replicas, get, no-users, users, rate-200, "
-    "rate-1000, puts."
+    epilog="Parts: shapes, floods, failover, restart, embedding, replicas, get, no-users, users, "
+    "rate-200, rate-1000, puts."
 )
 @click.option("--resume", is_flag=True, help="Measure only the parts that the latest run lacks.")
 @click.option("--only", multiple=True, metavar="PART", help="Repeat a part of the latest run.")
@@ -41,10 +41,10 @@ def page(
     directory: Path | None,
     etcd_path: str | None,
 ) -> None:
-    """Measure and write the performance page, in 21 minutes.
+    """Measure and write the performance page, in 23 minutes.
 
-    Also writes the figures in README.md. Needs Go and a quiet machine. `make performance` runs
-    it with etcd, etcdctl and the compiled modules.
+    Also writes its charts, and the figures in README.md and the comparison. Needs Go and a quiet
+    machine. `make performance` runs it with etcd, etcdctl and the compiled modules.
     """
     from bench.page import parts
     from bench.page.run import Origin, Run, runs_in
@@ -127,5 +127,5 @@ def _write(run: "Run", *, is_preview: bool) -> None:
         raise click.ClickException(str(error)) from error
     for path, text in texts.items():
         target = run.directory / path.name if is_preview else ROOT / path
-        target.write_text(text)
+        target.write_text(text, encoding="utf-8")
         click.echo(f"written: {target}")

@@ -1,6 +1,6 @@
 """The measurements of the page. Each part starts its own members, and yields its rounds.
 
-On two cores, all of them together must fit into 22 minutes. The production load takes 14 of those.
+On two cores, all of them together must fit into 24 minutes. The production load takes 14 of those.
 """
 
 import itertools
@@ -11,12 +11,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.library import embedding
+from bench.page import crash
 from bench.page.run import Sample
 from bench.store import read_replicas
 from kvstore.testing.program import KVSTORED, Program
 from kvstore_bench import runner
 from kvstore_bench.cli import OBJECTS
 from kvstore_bench.drivers import LoadFailed
+from kvstore_bench.failover import run as failover
+from kvstore_bench.failover.cluster import FaultyMembers
+from kvstore_bench.failover.events import EVENTS
+from kvstore_bench.failover.table import row_of
 from kvstore_bench.floods import command as floods_command
 from kvstore_bench.floods import run as floods
 from kvstore_bench.machine import Machine, version
@@ -132,6 +137,20 @@ def _floods(bench: Bench) -> Iterator[Sample]:
                         yield Sample(side, {name: took.median_ms, f"{name} p99": took.p99_ms})
 
 
+def _failover(bench: Bench) -> Iterator[Sample]:
+    event, client = "kill-leader", "Go"
+    loads = {client: failover.generators(bench.driver)[client]}
+    for side, program in bench.programs.items():
+        with FaultyMembers(program, bench.directory, has_proxy=False) as members:
+            spans, histories = failover.measure(
+                members, EVENTS[event], bench.sizes.short_rounds, loads
+            )
+        for span in spans:
+            row = row_of(histories[client], span, event=event, client=client, server=side)
+            totals = {"pause_ms": row.pause_ms, "errors": sum(row.errors.values())}
+            yield Sample(side, totals | crash.timeline(histories[client].requests, span.began_at))
+
+
 def _restart(bench: Bench) -> Iterator[Sample]:
     sizes, report = bench.sizes, bench.report()
     workload = replace(
@@ -174,6 +193,7 @@ def _replicas(bench: Bench) -> Iterator[Sample]:
 PARTS: dict[str, Callable[[Bench], Iterator[Sample]]] = {
     "shapes": _shapes,
     "floods": _floods,
+    "failover": _failover,
     "restart": _restart,
     "embedding": _embedding,
     "replicas": _replicas,

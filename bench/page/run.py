@@ -85,12 +85,13 @@ class Run:
         parts = sorted(file.stem for file in self.directory.glob("*.jsonl"))
         return {part: Origin(**self._lines(part)[0]) for part in parts}
 
+    def rounds(self, part: str, side: str) -> list[dict[str, float]]:
+        """Return the figures of each of a side's samples."""
+        return [figures for its_side, figures in self._lines(part)[1:] if its_side == side]
+
     def figures(self, part: str, side: str, name: str) -> list[float]:
         """Return a figure of each round."""
-        samples = (Sample(*line) for line in self._lines(part)[1:])
-        return [
-            figures[name] for its_side, figures in samples if its_side == side and name in figures
-        ]
+        return [figures[name] for figures in self.rounds(part, side) if name in figures]
 
     def flaws(self, parts: Collection[str]) -> list[str]:
         """Say why the run must not be published; empty if it may."""

@@ -1,4 +1,4 @@
-"""The rows of the page and of README.md, and the blocks of those documents that they replace."""
+"""The rows of the page, of README.md and of the comparison, and the blocks that they replace."""
 
 import textwrap
 from collections.abc import Mapping, Sequence
@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import median
 
-from bench.page import parts
+from bench.page import charts, crash, parts
 from bench.page.run import Run
 from bench.store.read_replicas import ON_REPLICAS, ON_THE_LEADER
 from kvstore_bench.production.rows import RATE_SHARE_MIN
@@ -16,6 +16,8 @@ from kvstore_bench.shapes.catalog import SHAPES
 
 README = Path("README.md")
 PERFORMANCE = Path("docs", "reference", "performance.md")
+COMPARISON = Path("docs", "comparison.md")
+IMAGES = Path("docs", "images")
 _COLUMNS_MAX = 120
 
 
@@ -62,11 +64,16 @@ class Row:
             self.ahead(run),
         ]
 
+    def bar(self, run: Run, side: str) -> charts.Bar:
+        """Return a side's median."""
+        value = median(self._figures(run, side, self.figure))
+        return charts.Bar(value, number_text(value) + self.unit)
+
     def _figures(self, run: Run, side: str, name: str) -> list[float]:
         return run.figures(self.part, side, self.prefix * (side == self.sides[1]) + name)
 
     def _side_text(self, run: Run, side: str) -> str:
-        text = number_text(median(self._figures(run, side, self.figure))) + self.unit
+        text = self.bar(run, side).text
         if not self.p99:
             return text
         return f"{text} (p99 {number_text(median(self._figures(run, side, self.p99)))} ms)"
@@ -84,20 +91,18 @@ def _embedded(title: str, figure: str, unit: str) -> Row:
     return Row(title, "embedding", figure, unit, sides=(parts.PYSYNCOBJ, OURS))
 
 
-HEADLINE = [
-    Row("throughput without users", "no-users", "rate", "/s", p99="p99_ms"),
-    Row("throughput with users", "users", "rate", "/s", p99="p99_ms"),
-    _at_a_rate("CPU per request", 1000, "server_cpu_us", " µs"),
-    _at_a_rate("p99.9", 200, "p999_ms", " ms"),
-    _at_a_rate("anonymous memory", 1000, "anonymous_mib", " MiB"),
-    _at_a_rate("data directories", 1000, "data_mib", " MiB"),
-]
 TABLES = {
     "production": [
-        *HEADLINE,
+        Row("throughput without users", "no-users", "rate", "/s", p99="p99_ms"),
+        Row("throughput with users", "users", "rate", "/s", p99="p99_ms"),
+        _at_a_rate("CPU per request", 1000, "server_cpu_us", " µs"),
+        _at_a_rate("p99.9", 200, "p999_ms", " ms"),
+        _at_a_rate("anonymous memory", 1000, "anonymous_mib", " MiB"),
+        _at_a_rate("data directories", 1000, "data_mib", " MiB"),
         Row("puts of 4 KiB, 64 in flight", "puts", "rate", "/s", p99="p99_ms"),
         Row("command-line get", "get", "p50_ms", " ms"),
     ],
+    "failover": [Row("pause of writes after a leader's crash", "failover", "pause_ms", " ms")],
     "shapes": [Row(SHAPES[name].title, "shapes", name, " ms") for name in parts.SHAPES],
     "floods": [
         _polite("get, no flood", "none get"),
@@ -127,10 +132,29 @@ TABLES = {
     ],
 }
 """By the name of their block on the page."""
+_BY_TITLE = {row.title: row for rows in TABLES.values() for row in rows}
+_BAR_CHARTS = {
+    "production": "Production load (longer is better only for rates)",
+    "shapes": "CPU time (shorter is better)",
+    "floods": "Median latency (shorter is better)",
+}
+_REASONS = {
+    "throughput without users": "**Throughput.** Requests under a Kubernetes-like load",
+    "restart, until the first read": "**Recovery.** A restart after a crash, with a million keys",
+    "get, flood of 10 MB lists": "**Fairness.** A read while another client requests 10 MB lists",
+}
+_COMPARED = (
+    "throughput without users",
+    "p99.9 at 200/s",
+    "anonymous memory at 1,000/s",
+    "pause of writes after a leader's crash",
+    "restart, until the first read",
+    "command-line get",
+)
 
 
 def documents(run: Run, root: Path) -> dict[Path, str]:
-    """Return the text of each document under `root`, with the figures of a complete run.
+    """Return the text of each document and chart under `root`, from a complete run.
 
     Raises:
         ValueError: a document lacks the markers of a block.
@@ -140,11 +164,51 @@ def documents(run: Run, root: Path) -> dict[Path, str]:
     page["embedding"] = f"{_wrapped(_lone_node(run))}\n{page['embedding']}"
     replicas_ms = median(run.figures("replicas", ON_REPLICAS, "replicas_ms"))
     page["replicas"] += f"\nThe two replicas together take {number_text(replicas_ms)} ms per put.\n"
-    readme = {"benchmark": f"{_table(run, HEADLINE)}\n{_wrapped(_summary(run))}"}
-    return {
-        path: _with_blocks(root / path, blocks)
-        for path, blocks in ((PERFORMANCE, page), (README, readme))
+    page["failover"] += f"\n{_failed_requests(run)}"
+    drawn = {name: _bar_chart(run, name) for name in _BAR_CHARTS} | {"failover": _crash_chart(run)}
+    for name in drawn:
+        page[name] = f"![Chart: {name}](../{IMAGES.name}/{name}.svg)\n\n{page[name]}"
+    blocks = {
+        PERFORMANCE: page,
+        README: {"benchmark": _summary(run), "reasons": _reasons(run)},
+        COMPARISON: {"measured": _comparison(run)},
     }
+    texts = {path: _with_blocks(root / path, blocks[path]) for path in blocks}
+    return texts | {IMAGES / f"{name}.svg": svg for name, svg in drawn.items()}
+
+
+def _bar_chart(run: Run, name: str) -> str:
+    rows = {row.title: [row.bar(run, side) for side in row.sides] for row in TABLES[name]}
+    return charts.bars(f"{_BAR_CHARTS[name]}, each pair to its own scale", (REFERENCE, OURS), rows)
+
+
+def _crash_chart(run: Run) -> str:
+    return charts.latencies(
+        f"The slowest request of each {crash.STEP_MS} ms, until its response, error or timeout",
+        {side: crash.median_round(run, side) for side in (REFERENCE, OURS)},
+    )
+
+
+def _failed_requests(run: Run) -> str:
+    theirs, ours = (sum(run.figures("failover", side, "errors")) for side in (REFERENCE, OURS))
+    return f"Failed requests in all rounds: etcd {theirs:,}, kvstore {ours:,}.\n"
+
+
+def _medians(run: Run, title: str) -> list[str]:
+    return [_BY_TITLE[title].bar(run, side).text for side in (REFERENCE, OURS)]
+
+
+def _reasons(run: Run) -> str:
+    figures = {reason: _medians(run, title) for title, reason in _REASONS.items()}
+    return "".join(
+        f"* {reason}: {ours}, against etcd's {theirs}.\n"
+        for reason, (theirs, ours) in figures.items()
+    )
+
+
+def _comparison(run: Run) -> str:
+    rows = [[title, *_medians(run, title), _BY_TITLE[title].ahead(run)] for title in _COMPARED]
+    return markdown(["measurement", REFERENCE, OURS, "ahead"], rows)
 
 
 def _table(run: Run, rows: Sequence[Row]) -> str:
@@ -185,16 +249,16 @@ def _summary(run: Run) -> str:
     ]
     won = sum(row.ahead(run) == OURS for row in rows)
     lost = [
-        f"{row.title} ({_times(median(row.ratios(run)))}{' the CPU' * (row.part == 'shapes')})"
+        [row.title + ", CPU time" * (row.part == "shapes"), *_medians(run, row.title)]
         for row in rows
         if row.ahead(run) == REFERENCE
     ]
     origin = next(iter(run.origins().values()))
-    return (
+    counts = _wrapped(
         f"Of [{len(rows)} comparisons]({PERFORMANCE}) with {origin.reference}, kvstore "
-        f"{origin.version} is ahead in {won}, and etcd in {len(lost)}"
-        f"{': ' * bool(lost)}{'; '.join(lost)}."
+        f"{origin.version} is ahead in {won}, and etcd in {len(lost)}."
     )
+    return f"{counts}\n{markdown(['etcd is ahead in', REFERENCE, OURS], lost)}" if lost else counts
 
 
 def _times(ratio: float) -> str:

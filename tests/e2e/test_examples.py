@@ -1,4 +1,4 @@
-"""The programs in examples/ run as their README says, and README.md shows their code and output.
+"""The programs in examples/ run as their README says, and print what the READMEs show.
 
 Most start processes but are not marked `slow`: they are the project's main uses, so every run of
 the tests includes them.
@@ -103,9 +103,8 @@ def run_pytest(name: str, directory: Path, **variables: str) -> subprocess.Compl
     )
 
 
-@pytest.mark.parametrize("name", ["grpc_client.py", "test_counter.py"])
-def test_the_readme_shows_the_code_of_an_example(name: str) -> None:
-    _docstring, _, code = (EXAMPLES / name).read_text().partition("\n\n")
+def test_the_readme_shows_the_code_of_the_grpc_client() -> None:
+    _docstring, _, code = (EXAMPLES / "grpc_client.py").read_text().partition("\n\n")
     assert Block("python", code) in blocks()
 
 
@@ -130,6 +129,7 @@ async def test_the_controller_keeps_a_config_map_for_a_greeting(
     connection = from_kubeconfig(root / ".kvstore/local/kube/kubeconfig")
     greeting, config_map = (Ref(kind, "default", "hello") for kind in (GREETINGS, CONFIG_MAPS))
     shown = shown_output(EXAMPLES / "README.md", ".venv/bin/python examples/controller.py")
+    assert shown_output(ROOT / "README.md", "python examples/controller.py") == shown
     async with HttpApi(connection, field_manager="test") as api:
         with running(sys.executable, EXAMPLES / "controller.py", cwd=root) as controller:
             assert [next_line(controller)] == shown
@@ -203,7 +203,9 @@ def test_the_controllers_own_test_passes(tmp_path: Path) -> None:
 def test_the_search_finds_the_bug_and_prints_what_the_readme_shows(tmp_path: Path) -> None:
     done = run_pytest("test_counter.py", tmp_path)
     assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
-    shown = shown_output(ROOT / "README.md", "(cd examples && ../.venv/bin/pytest test_counter.py)")
+    shown = shown_output(
+        EXAMPLES / "README.md", "(cd examples && ../.venv/bin/pytest test_counter.py)"
+    )
     assert "    It fails with 1 fault:" in shown
     remaining = iter(done.stdout.splitlines())  # the README omits lines, but keeps their order
     assert [line for line in shown if line not in remaining] == [], done.stdout

@@ -22,6 +22,15 @@ _WATCH_UNTIL_SEEN = (
 )
 """A reader would wait until the watch shows the change, which takes longer on slow machines."""
 
+_OUTPUTS = {
+    "/health": '{"health":"true","reason":""}',
+    "hello from etcdctl": "hello from etcdctl",
+    "taken:": "taken: True\njobs/1 is waiting\njobs/1 is taken\n",
+    "watched:": "watched: python\n",
+    "start number": "start number 1\n",
+}
+"""What an edition of the README prints, if it has the code."""
+
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.etcd,  # one example uses etcdctl
@@ -58,10 +67,11 @@ def test_a_port_that_contains_one_of_the_readme_is_not_replaced_again() -> None:
 
 
 def script(examples: list[Block], base_port: int) -> str:
-    """Join the shell examples after `make cluster` into one script, as for one terminal."""
+    """Join the shell examples, except those of make, into one script, as for one terminal."""
     shell = [block.text for block in examples if block.language == "sh"]
     assert shell[0] == "make cluster\n"
-    text = on_ports("".join(["set -eux\n", *shell[1:]]), base_port)
+    commands = [text for text in shell if not text.startswith("make ")]
+    text = on_ports("".join(["set -eux\n", *commands]), base_port)
     # This cluster is not at the default endpoint.
     return re.sub(
         r"kvstorectl (?!--endpoints)", f"kvstorectl --endpoints 127.0.0.1:{base_port} ", text
@@ -84,17 +94,14 @@ def test_the_examples_of_the_readme_run(examples: list[Block], tmp_path: Path) -
         )
         assert shell.returncode == 0, shell.stdout + shell.stderr
         assert "greeting\nhello\n" in shell.stdout
-        assert '{"health":"true","reason":""}' in shell.stdout
-        assert "hello from etcdctl" in shell.stdout
-        printed = "".join(
+        printed = shell.stdout + "".join(
             python(on_ports(block.text, base_port), tmp_path)
             for block in examples
-            # The embedding example needs three replicas: see embed/test_guide.py.
-            if block.language == "python" and "kvstore.embed" not in block.text
+            # A node with peers needs three replicas: see embed/test_guide.py.
+            if block.language == "python" and "peers=" not in block.text
         )
-        assert "taken: True\njobs/1 is waiting\njobs/1 is taken\n" in printed
-        wants_grpc = any("watched:" in block.text for block in examples)
-        assert ("watched: python\n" in printed) == wants_grpc
+    for code, output in _OUTPUTS.items():
+        assert (output in printed) == any(code in block.text for block in examples), code
 
 
 def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
@@ -127,6 +134,9 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
         printed = python(on_ports("\n".join(examples), base_port), tmp_path)
         for expected in ("created: True\nchanged: True", "jobs/1 is waiting", "watched: python"):
             assert expected in printed
+
+        (example,) = blocks(ROOT / "docs/concepts.md")
+        assert python(on_ports(example.text, base_port), tmp_path) == _OUTPUTS["taken:"]
 
 
 def test_the_gateway_examples_run(tmp_path: Path) -> None:

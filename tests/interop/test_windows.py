@@ -39,10 +39,14 @@ class TestUnderWine(WindowsUses):
         libraries = {"WINEPATH": f"Z:{Path(PYTHON).parent}/Library/bin"}
         return Windows(["wine", PYTHON], kept | libraries, tmp_path)
 
-    def test_the_clients_of_the_readme_run(self, windows: Windows, member: MemberProcess) -> None:
+    def test_the_clients_of_the_manual_run(self, windows: Windows, member: MemberProcess) -> None:
         printed = windows.run(f"Z:{ROOT}/examples/grpc_client.py", member.endpoint)
         assert printed == "read: python\nwatched: python\n"
-        (example,) = (block.text for block in blocks() if "with Client(" in block.text)
+        (example,) = (
+            block.text
+            for block in blocks(ROOT / "docs/concepts.md")
+            if "with Client(" in block.text
+        )
         usual = "127.0.0.1:2379,127.0.0.1:2389,127.0.0.1:2399"
         assert usual in example
         assert "jobs/1 is taken" in windows.run("-c", example.replace(usual, member.endpoint))

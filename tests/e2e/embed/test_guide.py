@@ -42,10 +42,6 @@ def in_directory(directory: Path, code: str) -> str:
     return f"import os\nos.chdir({str(directory)!r})\n{code}"
 
 
-def test_the_readme_has_the_same_five_lines():
-    assert [block.text for block in blocks() if "kvstore.embed" in block.text] == [FIVE_LINES]
-
-
 def test_three_replicas_of_the_five_lines_elect_one_and_serve_the_tools(tmp_path):
     addresses = {f"app{n}": f"127.0.0.1:{port}" for n, port in enumerate(free_ports(3), start=1)}
     secret = shell(SECRET, tmp_path)

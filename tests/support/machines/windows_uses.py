@@ -92,7 +92,8 @@ class WindowsUses:
         for name in ("test_counter.py", "pytest.ini"):
             shutil.copy(ROOT / "examples" / name, windows.directory)
         printed = windows.run("-m", "pytest", "--hypothesis-seed=0", "test_counter.py", code=1)
-        (shown,) = (block.text for block in blocks() if "It fails with 1 fault" in block.text)
+        page = blocks(ROOT / "examples/README.md")
+        (shown,) = (block.text for block in page if "It fails with 1 fault" in block.text)
         assert [line for line in shown.splitlines()[1:] if line not in printed] == [], printed
 
     def test_pytest_runs_and_only_the_clusters_are_refused(self, windows: Windows) -> None:

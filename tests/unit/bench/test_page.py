@@ -3,15 +3,17 @@
 import re
 import shutil
 from dataclasses import replace
+from xml.etree import ElementTree as ET
 
 import pytest
 from click.testing import CliRunner
 
 from bench import ROOT
-from bench.page import command
+from bench.page import command, crash
 from bench.page.parts import PARTS
 from bench.page.run import Origin, Run, Sample
-from bench.page.tables import PERFORMANCE, README, TABLES
+from bench.page.tables import COMPARISON, IMAGES, PERFORMANCE, README, TABLES
+from kvstore_bench.failover.history import Request
 
 ORIGIN = Origin(
     version="9.9.9",
@@ -23,6 +25,7 @@ ORIGIN = Origin(
     date="2031-02-03",
     flaws=[],
 )
+DOCUMENTS = (README, PERFORMANCE, COMPARISON)
 ROWS = [row for rows in TABLES.values() for row in rows]
 BLOCK = re.compile(r"<!-- (\w+) -->.*?<!-- /\1 -->", re.DOTALL)
 
@@ -31,7 +34,7 @@ def samples(part, first=(1000, 1000), second=(3000, 5000)):
     """Yield two rounds, in which all figures of a side have the same value."""
     rows = [row for row in ROWS if row.part == part]
     names = {row.prefix + name for row in rows for name in (row.figure, row.p99)}
-    names |= {"rate", "start_s", "anonymous_mib", "replicas_ms"}
+    names |= {"rate", "start_s", "anonymous_mib", "replicas_ms", "errors", "at 0", "at 50"}
     for side, values in zip(rows[0].sides, (first, second), strict=True):
         yield from (Sample(side, dict.fromkeys(names, value)) for value in values)
 
@@ -39,7 +42,8 @@ def samples(part, first=(1000, 1000), second=(3000, 5000)):
 @pytest.fixture
 def root(tmp_path, monkeypatch):
     (tmp_path / PERFORMANCE).parent.mkdir(parents=True)
-    for document in (README, PERFORMANCE):
+    (tmp_path / IMAGES).mkdir()
+    for document in DOCUMENTS:
         shutil.copy(ROOT / document, tmp_path / document)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(command, "ROOT", tmp_path)
@@ -59,9 +63,7 @@ def publish(*words):
 
 
 def is_unchanged(root):
-    return all(
-        (root / path).read_text() == (ROOT / path).read_text() for path in (README, PERFORMANCE)
-    )
+    return all((root / path).read_text() == (ROOT / path).read_text() for path in DOCUMENTS)
 
 
 def test_every_part_has_rows_and_is_named_in_the_help():
@@ -71,20 +73,49 @@ def test_every_part_has_rows_and_is_named_in_the_help():
 
 def test_a_run_replaces_every_block_and_nothing_else(root, run):
     assert publish().exit_code == 0
-    for path in (README, PERFORMANCE):
+    for path in DOCUMENTS:
         before, after = (ROOT / path).read_text(), (root / path).read_text()
         assert BLOCK.sub("", after) == BLOCK.sub("", before)
         assert not {block[0] for block in BLOCK.finditer(after)} & {
             block[0] for block in BLOCK.finditer(before)
         }
-        assert (
-            "| throughput with users | 1,000/s (p99 1,000 ms) | 4,000/s (p99 4,000 ms) "
-            "| 4.00x | 3.00x to 5.00x | kvstore |"
-        ) in after
-    page, readme = (" ".join((root / path).read_text().split()) for path in (PERFORMANCE, README))
+    readme, page, comparison = (" ".join((root / path).read_text().split()) for path in DOCUMENTS)
+    assert (
+        "| throughput with users | 1,000/s (p99 1,000 ms) | 4,000/s (p99 4,000 ms) "
+        "| 4.00x | 3.00x to 5.00x | kvstore |"
+    ) in page
+    assert "Failed requests in all rounds: etcd 2,000, kvstore 8,000." in page
+    assert "| command-line get | 1,000 ms | 4,000 ms | etcd |" in comparison
+    assert "load: 4,000/s, against etcd's 1,000/s." in readme
     assert "kvstore 9.9.9 (commit abcdef12) and etcd 3.7.4, measured on 2031-02-03" in page
-    assert "is ahead in 3, and etcd in 20: " in readme
-    assert "command-line get (4.00x)" in readme
+    assert "is ahead in 3, and etcd in 21." in readme
+    assert "| compaction, CPU time | 1,000 ms | 4,000 ms |" in readme
+
+
+def test_the_page_shows_charts_of_the_run(root, run):
+    assert publish().exit_code == 0
+    shown = re.findall(r"\(\.\./images/(.*)\)", (root / PERFORMANCE).read_text())
+    charts = {path.name: ET.parse(path).getroot() for path in (root / IMAGES).iterdir()}
+    assert set(shown) == charts.keys() >= {"production.svg", "failover.svg"}
+    assert "4,000 MiB" in charts["production.svg"].itertext()
+    *_, theirs, ours = charts["production.svg"].findall("{*}rect")
+    assert int(ours.get("width")) == 4 * int(theirs.get("width"))
+    theirs, _ = charts["failover.svg"].findall("{*}polyline")
+    one_second = charts["failover.svg"].find("{*}text[.='1 s']").get("y")
+    assert re.findall(r",(\d+)", theirs.get("points")) == [one_second] * 2
+
+
+def test_the_crash_is_drawn_from_the_slowest_requests_of_the_median_round(tmp_path):
+    requests = [
+        Request(sent_at=90, ended_at=91),  # of another round
+        Request(sent_at=99.984375, ended_at=100.234375),
+        Request(sent_at=100.5, ended_at=105.5, error="timeout"),
+        Request(sent_at=100.51, ended_at=100.52),
+    ]
+    rounds = [{"pause_ms": 9}, {"pause_ms": 1}, {"pause_ms": 5} | crash.timeline(requests, 100)]
+    run = Run(tmp_path)
+    run.save("failover", ORIGIN, (Sample("etcd", figures) for figures in rounds))
+    assert crash.median_round(run, "etcd") == [(-0.05, 250), (0.5, 5000)]
 
 
 @pytest.mark.parametrize(
@@ -134,7 +165,7 @@ def test_an_incomplete_run_is_not_published(root, run):
     assert is_unchanged(root)
 
 
-def test_a_missing_marker_leaves_both_documents_as_they_are(root, run):
+def test_a_missing_marker_leaves_the_documents_as_they_are(root, run):
     (root / README).write_text("nothing")
     assert "has no <!-- benchmark -->" in publish().output
     assert (root / PERFORMANCE).read_text() == (ROOT / PERFORMANCE).read_text()
