@@ -20,7 +20,7 @@ that ends with the rise of the cluster version, if it can rise. It starts from e
 `deployment` upgrades the cluster of a release's guide, with users, TLS and a continuous backup.
 
 `programs/` has programs in the style of each release's users. `test_plans` replays plans that the
-simulation of 0.3.0 has found.
+simulation of 0.3.0 has found. `released_tests`, a part of `make upgrade`, runs 0.3.0's own tests.
 
 `backups/` has a continuous backup in each format version, which `test_backups` restores.
 

@@ -72,7 +72,7 @@ def released(commit: str = RELEASED) -> Release:
     """
     tree = ROOT / "build" / "released" / commit
     if not (tree / "pyproject.toml").exists():
-        _unpack(commit, tree)
+        unpack(commit, tree)
     installed = subprocess.run(
         ["make", "--silent", ".venv/.ready"], cwd=tree, capture_output=True, text=True, check=False
     )
@@ -84,7 +84,8 @@ def released(commit: str = RELEASED) -> Release:
     return Release(commit, tree)
 
 
-def _unpack(commit: str, tree: Path) -> None:
+def unpack(commit: str, tree: Path, *paths: str) -> None:
+    """Extract a commit, or only the given paths, to the new directory `tree`."""
     known = _git("cat-file", "-e", f"{commit}^{{commit}}")
     if known.returncode != 0:
         raise ReleaseMissing(
@@ -94,7 +95,7 @@ def _unpack(commit: str, tree: Path) -> None:
         )
     staged = tree.with_suffix(".unfinished")
     staged.mkdir(parents=True, exist_ok=True)
-    archive = _git("archive", "--format=tar", commit)
+    archive = _git("archive", "--format=tar", commit, *paths)
     if archive.returncode != 0:
         raise ReleaseMissing(f"git archive {commit}: {archive.stderr.decode().strip()}")
     subprocess.run(["tar", "-x", "-C", str(staged)], input=archive.stdout, check=True)
