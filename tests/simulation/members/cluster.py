@@ -37,6 +37,8 @@ from tests.simulation.members.lock_clients import LockClient, LockRecords
 from tests.simulation.members.newcomers import poll_newcomers
 from tests.simulation.members.operator import Operator
 from tests.simulation.members.profile import Profile
+from tests.simulation.members.raft_invariants import RaftInvariants
+from tests.simulation.members.raft_races import RaftRaces
 from tests.simulation.members.records import Fate, Operation, Records
 from tests.simulation.members.repairs import Repairs
 from tests.simulation.members.replicas import Replicas
@@ -96,6 +98,8 @@ class Cluster:
             voters=voters, peer_urls={member: (address_of(member),) for member in voters}
         )
         self._site = Site(self.sim, self._network, self.oracle, profile)
+        self._site.after_step = RaftInvariants(self._site).check
+        self._races = RaftRaces(seed, self._site)
         for member_id in sorted(voters):
             self._site.add(member_id, initial)
         self.machines = self._site.hosts
@@ -423,6 +427,7 @@ class Cluster:
         self._check_equality()
         self._tenant.verify(self._alive)
         self._upgrades.verify()
+        self._races.run()
         self.oracle.record("converged")
 
     def _expiry_backlog_s(self) -> float:

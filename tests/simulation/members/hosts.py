@@ -4,6 +4,7 @@ A member that has only lost its keyspace stays the same `Host`. A replacement is
 same peer URL. The one that it replaces counts as removed.
 """
 
+from collections import deque
 from collections.abc import Callable, Coroutine
 from copy import deepcopy
 from dataclasses import replace
@@ -70,6 +71,7 @@ class Site:
         self.profile = profile
         self.hosts: dict[MemberId, Host] = {}
         self.on_replacement: Callable[[Host], None] = lambda host: None
+        self.after_step: Callable[[Host], None] = lambda host: None
         self.random = Random(0)
         self.trouble = 0.0
         """The probability that a request or response is lost, or that its sender crashes."""
@@ -216,7 +218,17 @@ class Host(Machine):
             self._links.dialable.add(peer)
         super().link_up(peer)
 
-    # --- faults; all but the first need a stopped process
+    @property
+    def has_unsynced_snapshot(self) -> bool:
+        """Whether a whole snapshot has arrived, and is neither installed nor discarded yet."""
+        incoming = self.node._snapshots._incoming
+        return incoming is not None and incoming.is_finishing
+
+    # --- faults; all but the first two need a stopped process
+
+    def hold_keyspace(self, duration_s: float) -> None:
+        """Block the syncs of the keyspace, but not those of the log."""
+        self._disk_worker.held_until = self._sim.now + duration_s
 
     def find_damage(self) -> None:
         """Let a read find a wrong checksum, which marks the keyspace."""
@@ -275,6 +287,16 @@ class Host(Machine):
             self._process = None
         else:
             begin_wait(partial(self._continue, process))
+
+    def _act(
+        self, incarnation: int, held_up: deque, action: Callable[..., None], arguments: tuple
+    ) -> None:
+        super()._act(incarnation, held_up, self._step, (action, arguments))
+
+    def _step(self, action: Callable[..., None], arguments: tuple) -> None:
+        action(*arguments)
+        if self.is_alive and self.node.member.failure is None:
+            self._site.after_step(self)
 
     def _end(self) -> None:
         self._process = None
