@@ -117,11 +117,9 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
     """Run workloads against etcd and kvstore; by default, a standard selection.
 
     Needs etcd, preferably 3.7: pass --etcd, put it on PATH, or set KVSTORE_ETCD to its directory.
-    Uses h2load (Debian: nghttp2-client) as the load generator if it is installed.
     """
     from kvstore.testing.program import KVSTORED
     from kvstore_bench import runner
-    from kvstore_bench.drivers import h2load
     from kvstore_bench.machine import version
     from kvstore_bench.report import Report, table
     from kvstore_bench.results import OURS, REFERENCE, load_results
@@ -135,8 +133,6 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
     directory = directory or Path(tempfile.gettempdir())
     peer = found_reference(etcd_path)
     host = announced(directory, peer)
-    if not h2load.is_available() and any(workload.takes_h2load for workload in workloads):
-        click.echo("h2load not found (Debian: nghttp2-client); using the Python load generator")
     report = Report(host, version(peer), profile or "default", out)
     programs = {REFERENCE: peer, OURS: peer if etcd_twice else KVSTORED}
     with failures_reported():

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import count, islice, repeat
 
 from kvstore.wire.pb import rpc_pb2
-from kvstore_bench.drivers import Call, Endpoint, Load, LoadFailed, Loop, h2load, own_client
+from kvstore_bench.drivers import Call, Endpoint, Load, LoadFailed, Loop, own_client
 from kvstore_bench.drivers.etcd_benchmark import EtcdBenchmark
 from kvstore_bench.drivers.watchers import Watchers
 from kvstore_bench.members import Members
@@ -20,8 +20,8 @@ from kvstore_bench.workload import Driver, Shape, To, Workload, call_of, load_wo
 
 HISTORY_BYTES_MAX = 4 * 1024**3
 CPU_MARGIN_S = 0.1
-_CHECKS_S = 0.3
-"""The time a driver spends verifying responses before it measures."""
+_SETUP_S = 0.3
+"""The time the load generator needs to encode its requests and to connect."""
 
 _SAMPLE = 20
 """The number of responses that are verified before measuring."""
@@ -115,7 +115,7 @@ class Server:
             return self._measure_whole(partial(read_pages, Endpoint(endpoint), workload))
         reached = self._connect_to(endpoint, workload)
         beside = (
-            _BackgroundLoad(self, workload, warm_up_s + seconds + _CHECKS_S)
+            _BackgroundLoad(self, workload, warm_up_s + seconds + _SETUP_S)
             if workload.beside
             else None
         )
@@ -130,10 +130,7 @@ class Server:
             seconds=seconds,
             on_start=meter.start,
         )
-        if workload.takes_h2load and h2load.is_available():
-            load = h2load.run(reached, loop, workload.call())
-        else:
-            load = own_client.run(reached, loop, self._calls(workload))
+        load = own_client.run(reached, loop, self._calls(workload))
         meter.join()
         beside_rate = 0.0 if beside is None else beside.rate()
         behind_s = 0.0 if watchers is None else watchers.end(self._last_put(workload))

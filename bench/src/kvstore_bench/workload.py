@@ -58,8 +58,6 @@ class Shape(Enum):
 class Driver(Enum):
     """The load generator."""
 
-    H2LOAD = "h2load"
-    """One fixed request body, at very little CPU cost."""
     OWN = "own"
     """Random keys; the generator's CPU time is reported along with the servers'."""
     ETCD_BENCHMARK = "etcd-benchmark"
@@ -81,7 +79,7 @@ class Workload:
     title: str = ""
     """What the workload does; it labels the rows of the published tables."""
     shape: Shape
-    driver: Driver = Driver.H2LOAD
+    driver: Driver = Driver.OWN
     arguments: tuple[str, ...] = ()
     to: To = To.LEADER
     keys: int = 1
@@ -145,12 +143,6 @@ class Workload:
     def has_latencies(self) -> bool:
         """Whether its p99 is meaningful; workloads that run to completion have only a rate."""
         return self.shape not in (Shape.RESTART, Shape.PAGES)
-
-    @property
-    def takes_h2load(self) -> bool:
-        """Whether h2load can generate the load: one fixed request, closed loop, no credentials."""
-        is_fixed = self.driver is Driver.H2LOAD and not self.has_many_lengths
-        return is_fixed and not (self.is_secured or self.has_auth or self.arrivals_per_s)
 
     def key(self, number: int) -> bytes:
         """Return the key for a number."""

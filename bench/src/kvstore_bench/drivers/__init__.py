@@ -1,7 +1,7 @@
 """Load generators. Each runs one `Loop` against one endpoint and returns a `Load`.
 
 `go_client` runs the program in `go/`, which uses etcd's Go client on all members at once.
-`h2load` and `etcd_benchmark` wrap external tools. `own_client` is a minimal gRPC client, built on
+`etcd_benchmark` wraps etcd's tool of that name. `own_client` is a minimal gRPC client, built on
 `connection`, `responses` and `frames`. `watchers` keeps watch streams open during a run.
 """
 
@@ -89,7 +89,7 @@ class Load:
     """How the driver verified that every response was OK."""
 
     @classmethod
-    def of(  # noqa: PLR0913  # one per field
+    def of(
         cls,
         took_us: list[int],
         *,
@@ -97,9 +97,8 @@ class Load:
         driver: str,
         driver_cpu_s: float,
         status_check: str,
-        operations: int | None = None,
     ) -> Self:
-        """Build the results from per-call latencies. `operations` defaults to their number.
+        """Build the results from per-call latencies.
 
         Raises:
             LoadFailed: no call completed.
@@ -107,7 +106,7 @@ class Load:
         if not took_us:
             raise LoadFailed(f"no response in {seconds:.1f} s")
         took_us = sorted(took_us)
-        operations = operations or len(took_us)
+        operations = len(took_us)
 
         def percentile(share: float) -> float:
             return took_us[int(len(took_us) * share)] / 1000

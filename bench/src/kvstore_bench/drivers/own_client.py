@@ -1,4 +1,4 @@
-"""The load generator for requests that vary from call to call, and for open loops.
+"""The load generator of the workloads, for closed and open loops.
 
 `connection` keeps calls in flight; this module starts, measures and stops the load. Requests are
 encoded before measurement begins.
