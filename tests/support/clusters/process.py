@@ -3,6 +3,8 @@
 The same code runs etcd and `kvstored`, since both accept etcd's flags. Data and logs are in a
 temporary directory under `TMPDIR`. It is removed on a clean exit; after an error it is kept and its
 path is printed.
+
+Unlike in `kvstore.testing.Cluster`, peers connect without a proxy, may use TLS, and can join later.
 """
 
 import contextlib
@@ -13,7 +15,7 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -72,6 +74,10 @@ class Place:
     secured_port: int | None = None
     """An additional client port with TLS; if set, peers use TLS too."""
 
+    @property
+    def peer_url(self) -> str:
+        return f"{'http' if self.secured_port is None else 'https'}://127.0.0.1:{self.peer_port}"
+
 
 class MemberProcess(ServerProcess):
     """One member: fixed flags, and a process that can be restarted."""
@@ -79,10 +85,10 @@ class MemberProcess(ServerProcess):
     def __init__(self, program: Program, place: Place, flags: Sequence[str]) -> None:
         super().__init__(place.name, place.directory / "log")
         client_url = f"http://127.0.0.1:{place.client_port}"
-        self.peer_url = f"http://127.0.0.1:{place.peer_port}"
         if place.secured_port is not None:
             client_url += f",https://127.0.0.1:{place.secured_port}"
-            self.peer_url = f"https://127.0.0.1:{place.peer_port}"
+        self.place = place
+        self.peer_url = place.peer_url
         self.secured_endpoint = f"127.0.0.1:{place.secured_port}"
         self.data_dir = place.data_dir or place.directory / "data"
         self.endpoint = f"127.0.0.1:{place.client_port}"
@@ -157,96 +163,53 @@ class ClusterProcess:
             tls: use mTLS between peers, and offer it to clients on `secured_endpoint`.
         """
         self.program = program
-        self._flags = flags = [*flags, *([] if tls is None else tls.server_flags())]
+        self._flags = [*flags, *([] if tls is None else tls.server_flags())]
         self.directory = Path(tempfile.mkdtemp(prefix=f"{program.name}-", dir=directory))
-        ports = free_ports(3 * member_count)
-        clients, peers, secured = (ports[start::3] for start in range(3))
-        scheme = "http" if tls is None else "https"
-        initial_cluster = ",".join(
-            f"m{index}={scheme}://127.0.0.1:{port}" for index, port in enumerate(peers)
-        )
-        self._is_secured, self._founders = tls is not None, initial_cluster
-        self.members = [
-            MemberProcess(
-                program,
-                Place(
-                    name=f"m{index}",
-                    directory=self.directory / f"m{index}",
-                    client_port=clients[index],
-                    peer_port=peers[index],
-                    data_dir=data_dirs[index] if data_dirs else None,
-                    secured_port=None if tls is None else secured[index],
-                ),
-                [
-                    "--initial-cluster",
-                    initial_cluster,
-                    "--initial-cluster-token",
-                    self.directory.name,
-                    "--initial-cluster-state",
-                    "new",
-                    *flags,
-                ],
-            )
+        self._is_secured = tls is not None
+        self._founders = [
+            self._place(f"m{index}", data_dirs[index] if data_dirs else None)
             for index in range(member_count)
         ]
+        self.members = [self._member(place, self._founders, "new") for place in self._founders]
 
     def newcomer(self, name: str) -> MemberProcess:
         """Prepare a new member with its own ports, without adding it to `members`."""
-        client_port, peer_port = free_ports(2)
-        return self._joining(name, client_port, peer_port, [])
+        place = self._place(name)
+        # It may take the name of a removed member, but not its directory.
+        place = replace(place, directory=self.directory / f"{name}-{place.peer_port}")
+        return self._member(place, [place], "existing")
 
     def join(self, newcomer: MemberProcess) -> None:
         """Start a member that was added to the cluster, and wait until it is ready."""
-        self.members.append(
-            self._joining(
-                newcomer.name,
-                int(newcomer.endpoint.rpartition(":")[2]),
-                newcomer.peer_port,
-                self.members,
-            )
-        )
+        listed = [member.place for member in (*self.members, newcomer)]
+        self.members.append(self._member(newcomer.place, listed, "existing"))
         self.members[-1].start()
         self.members[-1].wait_for_log(READY_LINE)
 
     def outsider(self, name: str) -> MemberProcess:
         """Append a member whose flags list the founders and itself; it is not added yet."""
+        place = self._place(name)
+        self.members.append(self._member(place, [*self._founders, place], "existing"))
+        return self.members[-1]
+
+    def _place(self, name: str, data_dir: Path | None = None) -> Place:
         client_port, peer_port, secured_port = free_ports(3)
-        place = Place(
+        return Place(
             name=name,
             directory=self.directory / name,
             client_port=client_port,
             peer_port=peer_port,
+            data_dir=data_dir,
             secured_port=secured_port if self._is_secured else None,
         )
-        url = f"{'https' if self._is_secured else 'http'}://127.0.0.1:{peer_port}"
-        flags = [
-            f"--initial-cluster={self._founders},{name}={url}",
-            "--initial-cluster-state=existing",
-            *self._flags,
-        ]
-        self.members.append(MemberProcess(self.program, place, flags))
-        return self.members[-1]
 
-    def _joining(
-        self, name: str, client_port: int, peer_port: int, others: "Sequence[MemberProcess]"
-    ) -> MemberProcess:
-        known = [(other.name, other.peer_port) for other in others] + [(name, peer_port)]
-        initial_cluster = ",".join(f"{each}=http://127.0.0.1:{port}" for each, port in known)
+    def _member(self, place: Place, listed: Sequence[Place], state: str) -> MemberProcess:
         flags = [
-            "--initial-cluster",
-            initial_cluster,
-            "--initial-cluster-token",
-            self.directory.name,
-            "--initial-cluster-state",
-            "existing",
+            *("--initial-cluster", ",".join(f"{peer.name}={peer.peer_url}" for peer in listed)),
+            *("--initial-cluster-token", self.directory.name),
+            *("--initial-cluster-state", state),
             *self._flags,
         ]
-        place = Place(
-            name=name,
-            directory=self.directory / f"{name}-{peer_port}",
-            client_port=client_port,
-            peer_port=peer_port,
-        )
         return MemberProcess(self.program, place, flags)
 
     @property
