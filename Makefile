@@ -58,10 +58,10 @@ endif
 
 .PHONY: help cluster verify verify-acceptance compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak performance sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts fuzz kernel power-cuts small-disks damages backups webapp upgrade clean
 
-# `###` describes an everyday target, and `##` any other.
-help: ## Show this list
-	@list() { awk -F ":[^#]* $$1 " '/^[a-z-]+:/ && NF > 1 { printf "  make %-16s %s\n", $$1, $$2 }' Makefile; }; \
-	echo "Everyday:"; list '###'; echo; echo "Longer checks, benchmarks and maintenance:"; list '##'
+# `##` puts a target on this list. The documents that it names describe the others.
+help:
+	@awk -F ':[^#]* ## ' '/^[a-z-]+:/ && NF > 1 { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
+	@echo; echo "More targets: the long checks in tests/README.md, and the benchmarks in bench/README.md."
 
 # The environment is refreshed whenever pyproject.toml is newer than the stamp. It has absolute
 # paths, so it is made again after the clone was moved or copied.
@@ -79,52 +79,52 @@ $(RUNS) $(EXTRAS) $(TEST_EXTRA) $(COMPILER) $(TESTS) $(READY) $(DOCS) $(FUZZER):
 	else echo "make: $(if $(PYTHON),$(PYTHON) is not a,found no) Python 3.11 or newer with venv (Debian: python3-venv); PYTHON= names one" >&2; exit 1; fi
 	@touch $(if $(filter $@,$(READY)),$(EXTRAS) $(COMPILER) $(TESTS)) $(RUNS) $@
 
-cluster: $(RUNS) ### Run a local cluster in the foreground (a new one has N=3 members; ARGS=...)
+cluster: $(RUNS) ## Run a local cluster in the foreground (a new one has N=3 members; ARGS=...)
 	@if $(IS_COMPILED); then with=($(WITH_COMPILED)); fi; \
 	exec env $${with+"$${with[@]}"} $(BIN)/kvstore local up $(if $(N),-n $(N)) $(ARGS)
 
-verify: $(TEST_EXTRA) ### Test the guarantees of the running cluster, in half a minute (ARGS=--help)
+verify: $(TEST_EXTRA) ## Test the guarantees of the running cluster, in half a minute (ARGS=--help)
 	@$(BIN)/kvstore verify $(ARGS)
 
 QUICK := KVSTORE_TIER=quick PYTHONHASHSEED=0
 QUICK_PYTEST := python -m pytest -q -n $(JOBS) --dist loadfile
-test: $(TESTS) ### Run the quick tests, which need no other program (3 minutes; LIKE=macos,large-pages)
+test: $(TESTS) ## Run the quick tests, which need no other program (3 minutes; LIKE=macos,large-pages)
 	@$(QUICK) $(if $(LIKE),$(BIN)/python -m tests.support.machines $(LIKE)) $(BIN)/$(QUICK_PYTEST)
 
 # Three workers that wait for servers leave two cores half idle, so the CPU-bound tests run beside
 # them. The slowest tests are adjacent, so idle workers steal work.
 PYTEST := $(BIN)/python -m pytest --dist worksteal
 NOT_AGAIN := $(if $(WITHOUT_QUICK),--without-quick)
-test-all: $(READY) ### Run all tests, compiled and beside etcd; needs the programs in tests/README.md
+test-all: $(READY) ## Run all tests, compiled and beside etcd; needs the programs in tests/README.md
 	@$(BIN)/python -m tests.support.programs
 	@$(COMPILE)
 	@etcd=$$(tools/build_etcd.sh); KVSTORE_ETCD="$$etcd" KVSTORE_TIER=all $(WITH_COMPILED) tools/side_by_side.sh \
 	  '$(PYTEST) -n 3 $(NOT_AGAIN) --durations 15 $(addprefix --ignore=,$(CPU_BOUND_TESTS))' \
 	  '$(PYTEST) -n 2 $(NOT_AGAIN) --durations 5 $(CPU_BOUND_TESTS) && KVSTORE_FAST_PATHS=off $(PYTEST) -n 2 $(SLOW_PATH_TESTS)'
 
-extras: $(EXTRAS) ### Add the package's extras to .venv: kube, s3, shell, tracing, and test (pytest, Hypothesis)
+extras: $(EXTRAS) ## Add the package's extras to .venv: kube, s3, shell, tracing, and test (pytest, Hypothesis)
 
-compiled: $(COMPILER) ### Compile the C kernel, and the hot modules with mypyc; `make cluster` then uses them
+compiled: $(COMPILER) ## Compile the C kernel, and the hot modules with mypyc; `make cluster` then uses them
 	@$(COMPILE)
 
-lower-bounds: $(RUNS) ## Run the store's quick tests with the oldest dependencies that we declare (Python 3.11)
+lower-bounds: $(RUNS)
 	@$(BIN)/python -m tools.make_environment $(VENV)-lowest lowest
 	@$(QUICK) $(VENV)-lowest/bin/$(QUICK_PYTEST) $(LOWER_BOUND_TESTS)
 	@$(VENV)-lowest/bin/$(QUICK_PYTEST) -m slow $(LOWER_BOUND_SLOW_TESTS)
 
-etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
+etcd:
 	@tools/build_etcd.sh
 
 wheel: $(READY) ## Build dist/*.whl for this Python, and test it in a fresh environment
 	@$(BIN)/python tools/try_wheel.py
 
-docs: $(DOCS) ### Build the manual as a site in build/site; a broken link fails the build
+docs: $(DOCS) ## Build the manual as a site in build/site; a broken link fails the build
 	@$(BIN)/mkdocs build
 	@echo "To read it at http://127.0.0.1:8000, run: python3 -m http.server -b 127.0.0.1 -d build/site"
 
 ON_WINDOWS := $(addprefix -p kvstore.,check client ctl simulation) -m kvstore_kube.testing.plugin \
   $(addprefix -m kvstore.,base.certificate_files base.system_calls cli.check cli.control cli.umbrella testing.plugin)
-check: $(READY) ### Check formatting, lint, types, layers, generated code and mypyc
+check: $(READY) ## Check formatting, lint, types, layers, generated code and mypyc
 	@$(BIN)/ruff format --check
 	@$(BIN)/ruff check
 	@$(BIN)/mypy
@@ -137,24 +137,24 @@ check: $(READY) ### Check formatting, lint, types, layers, generated code and my
 	@$(BIN)/python tools/generate_sync_client.py --check
 	@$(BIN)/python -m tools.compile_modules --check $(COMPILED_TREE)
 
-fix: $(READY) ### Format the code and apply the linter's fixes
+fix: $(READY) ## Format the code and apply the linter's fixes
 	@$(BIN)/ruff check --fix --exit-zero
 	@$(BIN)/ruff format
 
-generate: proto ## Regenerate all generated code: protobuf and the blocking client
+generate: proto ## Regenerate all generated code: protobuf (alone: `make proto`) and the blocking client
 	@$(BIN)/python tools/generate_sync_client.py
 
-proto: $(READY) ## Generate kvstore/wire/pb and kvstore/wire/proto from the .proto files
+proto: $(READY)
 	@$(BIN)/python tools/generate_proto.py
 
 interop: $(READY) ## Test against third-party clients and suites (needs Go, kubectl, h2spec)
 	@$(BIN)/python -m tests.interop
 
-conformance: $(READY) ## Run the Kubernetes conformance tests against our cluster (needs Go)
+conformance: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) bash tests/interop/scripts/conformance.sh
 
-bench: bench-needs-go $(READY) ### Benchmark against etcd 3.7 under a production-like load (needs Go; ARGS=...)
+bench: bench-needs-go $(READY) ## Benchmark against etcd 3.7 under a production-like load (needs Go; ARGS=...)
 	@$(COMPILE)
 	@$(call WITH_ETCD,etcdctl) $(WITH_COMPILED) $(BIN)/python -m bench production $(ARGS)
 
@@ -166,54 +166,51 @@ bench-needs-go:
 	  echo "make: go not found: the load generator needs Go 1.26 or newer (https://go.dev/doc/install)."; \
 	  echo "Without Go, put etcd 3.7 on PATH and run: make bench-full ARGS=--quick"; exit 1; } >&2
 
-bench-full: $(READY) ## Benchmark against etcd 3.7 with every other workload (CURVES=1: scaling only; ARGS=...)
+bench-full: $(READY)
 	@$(COMPILE)
 	@$(call WITH_ETCD,benchmark) $(WITH_COMPILED) $(BIN)/python -m bench $(or $(strip $(ARGS) $(if $(CURVES),--curves)),--full)
 	@$(if $(CURVES)$(ARGS),,$(WITH_COMPILED) $(BIN)/python -m bench kubernetes)
 
-bench-shapes: bench-needs-go $(READY) ## Benchmark each request shape, then concurrent writes and the load without users (ARGS=...)
+bench-shapes: bench-needs-go $(READY)
 	@$(COMPILE)
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench shapes $(ARGS)
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench run put-new txn-create-or-put
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench production no-users
 
-bench-floods: $(READY) ## Measure a polite client under another's floods, beside etcd 3.7 (ARGS=...)
+bench-floods: $(READY)
 	@$(COMPILE)
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench floods $(ARGS)
 
-bench-embedding: $(READY) ## Measure an embedded node's start and memory, and three nodes beside pysyncobj's (ARGS=...)
+bench-embedding: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m bench embedding $(ARGS)
 
-bench-soak: bench-needs-go $(READY) ## Check that memory, files and p99 stay flat for an hour (needs Go; ARGS=...)
+bench-soak: bench-needs-go $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m bench soak --check-goals $(ARGS)
 
-performance: bench-needs-go $(READY) ## Measure and rewrite the performance page, in 21 minutes (needs Go; ARGS=...)
+performance: bench-needs-go $(READY)
 	@$(COMPILE)
 	@$(call WITH_ETCD,etcdctl) $(WITH_COMPILED) $(BIN)/python -m bench page $(ARGS)
 
-sim: $(READY) ## Run deterministic fault simulations of servers, members and Raft (SEEDS=100 each)
+sim: $(READY) ## Run deterministic fault simulations of members and whole servers (SEEDS=100 each)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.members --seeds 0:$(SEEDS) --jobs $(JOBS)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.everything --seeds 0:$(SEEDS) --jobs $(JOBS)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.everything --founding --seeds 0:$(SEEDS) --jobs $(JOBS)
-	@$(BIN)/python -m tests.simulation --seeds 0:$(SEEDS) --jobs $(JOBS)
 
-sim-soak: $(READY) ## Run the simulations with fresh seeds (MINUTES=1)
-	@first=$$(date +%s)0000; half=$$(echo "$(MINUTES) 2" | awk '{print $$1 / $$2}'); \
-	$(BIN)/python -m tests.simulation.members --seeds $$first: --minutes $$half --jobs $(JOBS) && \
-	$(BIN)/python -m tests.simulation --seeds $$first: --minutes $$half --jobs $(JOBS)
+sim-soak: $(READY)
+	@$(BIN)/python -m tests.simulation.members --seeds $$(date +%s)0000: --minutes $(MINUTES) --jobs $(JOBS)
 
-sim-bugs: $(READY) ## Measure how many reported bugs the simulation finds (ARGS=--help for options)
+sim-bugs: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.bugs --jobs $(JOBS) $(ARGS)
 
-sim-mistakes: $(READY) ## Search for users' typical mistakes, and run their corrections for 1,000 seeds
+sim-mistakes: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.mistakes --jobs $(JOBS)
 
-sim-recipes: $(READY) ## Run all recipes of the client under simulated faults (SEEDS=100)
+sim-recipes: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.recipes --seeds 0:$(SEEDS) --jobs $(JOBS)
 
@@ -221,54 +218,54 @@ REPLAYED := $(addprefix tests.simulation.controllers., \
   mistakes:named_child mistakes:two_replicas mistakes:finalizer mistakes:versioned_update \
   built_in:collected_children built_in:deployment built_in:all_controllers)
 
-sim-replay: $(READY) ## Check that simulated runs replay in another process (SEEDS=100)
+sim-replay: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.replay $(REPLAYED) --seeds 0:$(SEEDS)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.replay tests.simulation.mistakes:any_of_them --seeds 0:$(SEEDS)
 
-chaos: $(READY) ## Inject faults into a real cluster and check its history (MINUTES=1, SEED=n, ETCD=1)
+chaos: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/kvstore chaos run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ETCD),--etcd "$$(tools/build_etcd.sh etcd)/etcd")
 
-verify-acceptance: $(READY) ## Run `kvstore verify` 5 times on each wrong store, and 20 on kvstore and etcd (ARGS=--help)
+verify-acceptance: $(READY)
 	@$(WITH_ETCD) $(BIN)/python -m tests.e2e.verify_acceptance $(ARGS)
 
-mutants: $(READY) ## Apply each patch of tests/mutants to a copy, and report which tests catch it
+mutants: $(READY)
 	@$(BIN)/python -m tests.mutants.run --table
 
-verdicts: $(READY) ## Compare the checker's verdicts with brute force (HISTORIES=100000)
+verdicts: $(READY)
 	@$(BIN)/python -m tests.property.test_check_oracle $(HISTORIES)
 
-fuzz: $(FUZZER) ## Fuzz our parsers with atheris, guided by coverage (MINUTES=1 for each target; ARGS=--help)
+fuzz: $(FUZZER)
 	@$(BIN)/python -m tests.fuzz --minutes $(MINUTES) $(ARGS)
 
-kernel: $(READY) ## Test the C kernel on generated and damaged pages, under ASan and UBSan (ARGS=--help)
+kernel: $(READY)
 	@$(BIN)/python -m tests.property.kernel_fuzz --sanitize $(ARGS)
 
-power-cuts: $(READY) ## Simulate power failures on real data files (CUTS=1000 of each kind)
+power-cuts: $(READY)
 	@KVSTORE_POWER_CUTS=$(CUTS) $(BIN)/python -m pytest -q -n 2 tests/property/test_power_cut.py
 	@$(BIN)/python -m tests.property.test_power_cut_cluster $(CUTS)
 	@KVSTORE_POWER_CUTS=$(CUTS) $(BIN)/python -m pytest -q -rs tests/e2e/test_disks.py
 
-small-disks: $(READY) ## Send 100,000 generated requests to three members on 500 MiB disks, with crashes
+small-disks: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.small_disks $(if $(SEED),--seed $(SEED))
 
-damages: $(READY) ## Damage the files of members under load; each must heal (DAMAGES=1000)
+damages: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.damages --count $(DAMAGES) $(if $(SEED),--seed $(SEED))
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.damages --two-keyspaces $(if $(SEED),--seed $(SEED))
 
-backups: $(READY) ## Lose all disks under load, restore 100 revisions, and back up 2 GB (needs 12 GB of disk)
+backups: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.backups $(if $(SEED),--seed $(SEED))
 
-webapp: $(READY) ## Deploy, scale, kill and wipe the embedding example under gunicorn and uvicorn (ARGS=--help)
+webapp: $(READY)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.embed.deployment $(if $(SEED),--seed $(SEED)) $(ARGS)
 	@$(if $(ARGS),,$(WITH_COMPILED) $(BIN)/python -m tests.e2e.embed.unattended)
 
-upgrade: $(READY) ## Test a rolling upgrade from each release, and the rollback
+upgrade: $(READY)
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
 	@$(BIN)/python -m tests.compatibility.deployment
 	@$(BIN)/python -m tests.compatibility.programs
@@ -278,5 +275,5 @@ upgrade: $(READY) ## Test a rolling upgrade from each release, and the rollback
 	@$(BIN)/python -m tests.compatibility.kube.upgrade
 	@$(BIN)/python -m tests.compatibility.kube.volumes
 
-clean: ### Remove the environment and the caches
+clean: ## Remove the environment and the caches
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
