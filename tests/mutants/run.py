@@ -29,7 +29,6 @@ _BROKEN_LINE = re.compile(r"seed (\d+) breaks ([^:\n]*)")
 _RAN_LINE = re.compile(r"failed of (\d+)")
 
 SIMULATIONS = {
-    "engines": "tests.simulation",
     "members": "tests.simulation.members",
     "everything": "tests.simulation.everything",
     "founding": "tests.simulation.everything --founding",

@@ -4,8 +4,6 @@ A seed reproduces a history only as long as the random draws stay the same, so a
 profile or workload alters it. Each bug that mattered also has a directed test.
 """
 
-ENGINES = (5, 37)
-
 MEMBERS = (
     4,  # an extended pause reordered link-up and link-down events
     12,  # a spare WAL segment was mistaken for one in use

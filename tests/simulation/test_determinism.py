@@ -12,7 +12,6 @@ from tests.support.isolation import user_home
 
 ROOT = Path(__file__).resolve().parents[2]
 _VERSIONS = ("3.11", "3.12", "3.13", "3.14")
-_ENGINES = "tests.simulation.cluster"
 _MEMBERS = "tests.simulation.members.cluster"
 _EVERYTHING = "tests.simulation.everything.seeds"
 _PROGRAM = """
@@ -58,7 +57,7 @@ def _is_version(python: str, version: str) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("simulation", [_ENGINES, _MEMBERS, _EVERYTHING])
+@pytest.mark.parametrize("simulation", [_MEMBERS, _EVERYTHING])
 def test_a_trace_does_not_depend_on_the_hash_seed(simulation: str) -> None:
     here = Path(sys.executable)
     assert traces(simulation, here, "0") == traces(simulation, here, "4711")
@@ -90,5 +89,4 @@ def test_a_seed_gives_the_same_trace_on_another_version_of_python(tmp_path: Path
         env={**os.environ, "HOME": str(user_home())},  # pip's configuration names the index
         check=True,
     )
-    for simulation in (_ENGINES, _MEMBERS):
-        assert traces(simulation, python, "0") == traces(simulation, Path(sys.executable), "0")
+    assert traces(_MEMBERS, python, "0") == traces(_MEMBERS, Path(sys.executable), "0")

@@ -21,13 +21,6 @@ class Image:
         if self.entries is None:
             self.entries = []
 
-    def term_at(self, index: int) -> int | None:
-        """Return the term of the entry at `index`, or of the base."""
-        if index == self.base.index:
-            return self.base.term
-        position = index - self.base.index - 1
-        return self.entries[position].term if 0 <= position < len(self.entries) else None
-
 
 class MemoryJob:
     """An fsync in progress."""
