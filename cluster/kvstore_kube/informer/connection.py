@@ -140,8 +140,11 @@ def _check_supported(cluster: JsonObject, user: JsonObject) -> None:
             if part.get(name) is not None and not isinstance(part[name], expected):
                 raise ValueError(f"{name} must be a {expected.__name__}")
     credentials = "token", "tokenFile", "client-certificate", "client-certificate-data"
-    if user.get("auth-provider") and not any(map(user.get, credentials)):
-        raise ValueError("auth-provider is not supported: use an exec plugin, such as kubelogin")
+    if user.get("auth-provider"):
+        problem = "auth-provider is not supported: use an exec plugin, such as kubelogin"
+        if not any(map(user.get, credentials)):
+            raise ValueError(problem)
+        logger.warning("%s. The user's token or certificate is sent instead", problem)
     if not (string_at(cluster, "proxy-url") or "http://").startswith(("http://", "https://")):
         raise ValueError("proxy-url must be an http or https URL; SOCKS is not supported")
 

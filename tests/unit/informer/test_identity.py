@@ -282,6 +282,7 @@ async def test_what_cannot_be_honored_is_refused_by_name(
         from_kubeconfig(site.kubeconfig(user, cluster))
 
 
-async def test_a_certificate_is_used_in_place_of_an_auth_provider(site: Site) -> None:
+async def test_a_certificate_is_used_in_place_of_an_auth_provider(site, caplog):
     user = {"auth-provider": {"name": "oidc"}, "client-certificate": "crt", "client-key": "key"}
     assert await by_us(site.kubeconfig(user)) == ["certificate: ann"]
+    assert "auth-provider is not supported" in caplog.text
