@@ -36,7 +36,7 @@ class Limit(Enum):
     """How a user's rate limit treats a call."""
 
     COUNTED = "it waits, and may be refused"
-    RELEASE = "it frees what others wait for, so it passes the user's other requests and debts"
+    RELEASE = "it frees what others wait for, so it may wait, but is never refused"
     DELETE = "a release if it only deletes one leased key, as a client's lock does; else counted"
     LOGIN = "its handler counts it, once the password has shown whose it is"
     EXEMPT = "it is not counted"

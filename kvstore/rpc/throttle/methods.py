@@ -14,7 +14,7 @@ from kvstore.rpc.metered_calls import MeteredCall
 from kvstore.rpc.pipeline import Handler, Opener
 from kvstore.rpc.steps import Step, fail_call, run_step
 from kvstore.rpc.table import RPCS, Limit, Scope
-from kvstore.rpc.throttle.budget import Budget, Waiter
+from kvstore.rpc.throttle.budget import WAIT_S_MAX, Budget, Waiter
 from kvstore.rpc.throttle.response_sizes import deletes_leased_key, expected_bytes
 from kvstore.rpc.throttle.streams import ThrottledStream
 from kvstore.wire.meters import Meter
@@ -24,6 +24,8 @@ SIDE_RATE_MIN: Final = 50
 """The logins, and the releases, that pass each second under any limit."""
 _RELEASE_BYTES_MAX: Final = 8 * KIB
 """A release passes a debt of bytes, so a longer request is none."""
+_RELEASE_TIMEOUT_MIN_S: Final = WAIT_S_MAX + 1.0
+"""With a shorter timeout, a release that kept its place could be lost."""
 
 
 class _Request(NamedTuple):
@@ -104,7 +106,8 @@ class Throttle:
         releases = self._releases.get(user)
         bypass = partial(self._pass, request, releases)
         is_next = not budget.has_waiters and (releases is None or releases.is_available)
-        if is_next or budget.is_full():
+        may_time_out = call.timeout_s is not None and call.timeout_s < _RELEASE_TIMEOUT_MIN_S
+        if is_next or may_time_out or budget.is_full():
             bypass()
         else:
             self._pass(request, budget, overdue=bypass)

@@ -191,6 +191,22 @@ def test_a_full_queue_of_releases_lets_the_oldest_pass_and_refuses_none():
     assert set(served) == {OK}
 
 
+@pytest.mark.parametrize(("timeout_s", "status"), [(2.0, OK), (5.0, None)])
+def test_a_release_overtakes_other_requests_only_if_it_could_time_out(timeout_s, status):
+    user = LimitedUser()
+    read = rpc_pb2.RangeRequest(key=b"k").SerializeToString()
+    for _ in range(9):
+        user.machine.methods["/etcdserverpb.KV/Range"].handle(FakeUnaryCall(user.metadata), read)
+    call = FakeUnaryCall(user.metadata)
+    call.timeout_s = timeout_s
+    unlock = v3lock_pb2.UnlockRequest(key=b"k").SerializeToString()
+    user.machine.methods["/v3lockpb.Lock/Unlock"].handle(call, unlock)
+    user.lab.elapse(1.0)
+    assert call.status == status
+    user.lab.elapse(timeout_s - 1.0)
+    assert call.status == OK
+
+
 def test_a_limit_that_bounds_time_also_bounds_logins():
     user = LimitedUser(rate_limits_bound_time=True)
     login = rpc_pb2.AuthenticateRequest(name="u", password="p").SerializeToString()
