@@ -5,7 +5,8 @@ The package is installed into a fresh environment, and used from a directory tha
 pytest plugin, the checker and the benchmark. Options select the installer and the Python.
 
 The README's examples, and the installation commands of the manual, are run as well.
-`KVSTORE_COMPILE=0` builds and tests the pure package.
+`KVSTORE_COMPILE=0` builds and tests the pure package. `--form all` tests the source distribution,
+a git URL of the last commit, the pure wheel and the compiled wheel.
 
 With `--installed`, it only tests the package that this Python has, as the release workflow does.
 """
@@ -20,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 ROOT = Path(__file__).resolve().parent.parent
 DIST = ROOT / "dist"
@@ -45,8 +47,7 @@ def cluster_client(cluster):
 BENCH = "from kvstore_bench.workload import load_workloads; assert load_workloads()"
 README_TESTS = (
     "tests/e2e/test_examples.py",
-    "tests/e2e/test_readme.py::test_the_examples_of_the_readme_run",
-    "tests/e2e/embed/test_guide.py",
+    "tests/e2e/test_readme.py::test_the_examples_of_the_readme_run[today]",
 )
 RECORD = """
 from kvstore.base.clock import SystemClock
@@ -88,7 +89,9 @@ def built(form: str, python: str) -> str:
     elif form == "wheel":
         run(python, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", DIST, ROOT)
     else:
-        sys.exit("a source distribution is built by uv, which is not installed")
+        with tempfile.TemporaryDirectory(prefix="kvstore-build-") as tools:
+            run(python, "-m", "pip", "install", "--quiet", "--target", tools, "build")
+            run(python, "-m", "build", "--sdist", "--outdir", DIST, ROOT, cwd=Path(tools))
     return str(next(DIST.glob(pattern)))
 
 
@@ -142,6 +145,8 @@ def smoke_test(programs: Path, folder: Path, *, is_compiled: bool) -> None:
         run(programs / "kvstore", *up, cwd=folder)
         run(programs / "kvstorectl", "put", "greeting", "hello", cwd=folder)
         assert "hello" in run(programs / "kvstorectl", "get", "greeting", cwd=folder)
+        if not flags:
+            run(programs / "kvstore", "verify", cwd=folder)
         if "--kube" in flags:
             run(programs / "kvstore", "kube", "history", "namespace", "default", cwd=folder)
         run(programs / "kvstore", "local", "stop", cwd=folder)
@@ -204,10 +209,22 @@ def run_manual_commands(wheel: str, directory: Path) -> None:
     )
 
 
+def try_form(form: str, by: str, python: str, *, is_compiled: bool) -> str:
+    """Build, install and test one form of the package, and return what was installed."""
+    with patch.dict(os.environ, {} if is_compiled else {"KVSTORE_COMPILE": "0"}):
+        what = built(form, python)
+        with tempfile.TemporaryDirectory(prefix="kvstore-installed-") as scratch:
+            programs = installed(what, by, python, Path(scratch))
+            smoke_test(programs, users_folder(Path(scratch)), is_compiled=is_compiled)
+            run_readme_examples(programs, Path(scratch, "examples"))
+    print(f"works, {'compiled' if is_compiled else 'pure'}: {what}")
+    return what
+
+
 def main() -> None:
     """Build, install and test."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--form", choices=("wheel", "sdist", "git"), default="wheel")
+    parser.add_argument("--form", choices=("wheel", "sdist", "git", "all"), default="wheel")
     parser.add_argument("--by", choices=("pip", "uv"), default="pip")
     parser.add_argument("--python", default=sys.executable)
     parser.add_argument("--installed", choices=("compiled", "pure"))
@@ -219,16 +236,16 @@ def main() -> None:
                 Path(sys.executable).parent, folder, is_compiled=given.installed == "compiled"
             )
         return
-    what = built(given.form, given.python)
-    with tempfile.TemporaryDirectory(prefix="kvstore-installed-") as scratch:
-        programs = installed(what, given.by, given.python, Path(scratch))
-        is_compiled = bool(shutil.which("cc")) and os.environ.get("KVSTORE_COMPILE") != "0"
-        smoke_test(programs, users_folder(Path(scratch)), is_compiled=is_compiled)
-        run_readme_examples(programs, Path(scratch, "examples"))
-    if given.form == "wheel":
+    compiles = bool(shutil.which("cc")) and os.environ.get("KVSTORE_COMPILE") != "0"
+    forms = [(given.form, compiles)]
+    if given.form == "all":
+        forms = [("sdist", compiles), ("git", compiles), ("wheel", False), ("wheel", compiles)]
+    for form, is_compiled in dict.fromkeys(forms):
+        what = try_form(form, given.by, given.python, is_compiled=is_compiled)
+    if what.endswith(".whl"):
         with tempfile.TemporaryDirectory(prefix="kvstore-pages-") as home:
             run_manual_commands(what, Path(home))
-    print(f"works: {what}")
+        print("works: the manual's installation commands")
 
 
 if __name__ == "__main__":

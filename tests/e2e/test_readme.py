@@ -33,7 +33,6 @@ _OUTPUTS = {
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.etcd,  # one example uses etcdctl
     pytest.mark.skipif(not (BIN / "kvstorectl").exists(), reason="the project is not installed"),
 ]
 
@@ -81,7 +80,9 @@ def script(examples: list[Block], base_port: int) -> str:
 @pytest.mark.parametrize("examples", editions("README.md"))
 def test_the_examples_of_the_readme_run(examples: list[Block], tmp_path: Path) -> None:
     base_port = free_base_port()
-    environment = {**os.environ, "PATH": search_path()}
+    uses_etcdctl = any("etcdctl" in block.text for block in examples)
+    path = search_path() if uses_etcdctl else f"{BIN}:{os.environ['PATH']}"
+    environment = {**os.environ, "PATH": path}
     with cluster(tmp_path, base_port):
         shell = subprocess.run(
             ["bash", "-c", script(examples, base_port)],
@@ -104,6 +105,7 @@ def test_the_examples_of_the_readme_run(examples: list[Block], tmp_path: Path) -
         assert (output in printed) == any(code in block.text for block in examples), code
 
 
+@pytest.mark.etcd
 def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
     base_port = free_base_port()
     environment = {
