@@ -274,6 +274,7 @@ upgrade: $(READY)
 	@$(BIN)/python -m tests.compatibility.lifecycle
 	@$(BIN)/python -m tests.compatibility.kube.upgrade
 	@$(BIN)/python -m tests.compatibility.kube.volumes
+	@$(BIN)/python -m tests.compatibility.released_tests
 
 clean: ## Remove the environment and the caches
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
