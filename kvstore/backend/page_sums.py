@@ -25,6 +25,8 @@ from kvstore.base.errors import CorruptKeyspace, KeyspaceUnreadable
 logger = logging.getLogger(__name__)
 
 _WINDOW_PAGES: Final = 256
+_TABLE_STEP: Final = 1 << 16
+"""Entries that a checkpoint's thread copies at a time, while it holds the GIL."""
 _GAP_PAGES_MAX: Final = 8
 _RETRY_PAUSES_S: Final = (0.01, 0.1)
 """Short, because a commit reads on the event loop."""
@@ -42,7 +44,9 @@ class PageSums:
     def digest(self) -> int:
         """The CRC of the table."""
         assert sys.byteorder == "little", "as for the data file itself"
-        crc: int = extend(0, self.table.tobytes())
+        crc = 0
+        for start in range(0, len(self.table), _TABLE_STEP):
+            crc = extend(crc, self.table[start : start + _TABLE_STEP].tobytes())
         return crc
 
     def verify(self, descriptor: int, start: int, end: int) -> None:
@@ -84,7 +88,9 @@ def sums_of_pages(pages: bytes | bytearray, page_bytes: int) -> "array[int]":
 
 def sums_in_use(page_bytes: int, sums: "array[int]", freelist: Freelist) -> PageSums:
     """Return `sums` without the free pages. Not compiled, so that it shares the GIL."""
-    table = sums[: freelist.pages]
+    table = array("I")
+    for start in range(0, freelist.pages, _TABLE_STEP):
+        table += sums[start : min(start + _TABLE_STEP, freelist.pages)]
     for entry in freelist.entries():
         if kernel.native is not None:
             kernel.native.clear_sums(table, entry)
