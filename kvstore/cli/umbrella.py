@@ -34,6 +34,7 @@ BUILT_IN = {
 }
 _FOR_UNIX = frozenset({"bench", "chaos", "doctor", "kube", "local", "migrate", "tls", "ui"})
 """The commands that run servers, or prepare a machine for them."""
+_OF_KVSTORECTL = frozenset({"del", "get", "put", "watch"})
 
 
 class LazyGroup(click.Group):
@@ -52,6 +53,8 @@ class LazyGroup(click.Group):
             return _command(getattr(import_module(module), name), cmd_name)
         for entry_point in entry_points(group=GROUP, name=cmd_name):
             return _command(entry_point.load(), cmd_name)
+        if cmd_name in _OF_KVSTORECTL and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {cmd_name!r}. Did you mean `kvstorectl {cmd_name}`?")
         return super().get_command(ctx, cmd_name)
 
     def invoke(self, ctx: click.Context) -> object:

@@ -50,6 +50,7 @@ def test_revert_spares_keys_that_have_or_had_a_lease(client, ctl):
     client.put("a/born", "new", ttl=600)
     client.put("a/plain", "new")
     revert = ("revert", "a/", "--prefix", f"--to={then}", "--yes")
+    assert "add --prefix" in ctl("revert", "a/", f"--to={then}", "--yes").err
     out, err = ctl(*revert)
     assert "3 leased keys are left alone" in err
     assert "a/born" not in out

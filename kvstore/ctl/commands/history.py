@@ -214,6 +214,8 @@ def revert(  # noqa: PLR0913  # one per flag
         warn_of_leased(leased, "left alone")
         if not plan:
             print_status(f"nothing to do: no {'other ' if leased else ''}key differs")
+            if not prefix and name.endswith("/"):
+                print_status("to revert the keys below it, add --prefix")
             return
         if len(plan) > _REVERTED_MAX:
             raise Stop(

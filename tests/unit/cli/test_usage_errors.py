@@ -37,6 +37,10 @@ def test_a_mistyped_option_is_named(name: str) -> None:
     assert "--nonsense" in run_command(name, "--nonsense")
 
 
+def test_a_command_of_kvstorectl_is_pointed_there():
+    assert "`kvstorectl put`" in run_command("put", "key", "value")
+
+
 def _paths() -> Iterator[tuple[str, str]]:
     for name, command in COMMANDS.items():
         for parameter in command.params:
