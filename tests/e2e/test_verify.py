@@ -110,7 +110,7 @@ def test_generated_programs_with_faults_accuse_no_simulated_member() -> None:
 
 
 def test_a_guarantee_that_was_never_exercised_is_undecided(store: Cluster) -> None:
-    result = run(store.endpoints, "put 0 0, get_serializable 1 0, list_past 0 0")
+    result = run(store.endpoints, "list_past 0 0, put 0 0, get_serializable 1 0")
     assert "writes" in rows(result, Verdict.HOLDS)
     assert {"serializable reads", "immutable history", "lock safety"} < rows(
         result, Verdict.UNKNOWN
